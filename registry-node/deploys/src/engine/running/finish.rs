@@ -60,9 +60,12 @@ pub(super) fn next(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>
             host.follower.filter(|it| !host.is_absent() || orders.paused && fleet.may_supply(it))
         });
         let starting = awaited.filter(|it| {
-            !has(it, CopyState::Ready)
-                && (has(it, CopyState::Starting) || !has(it, CopyState::Failed))
-                && !it.awaits_first_start()
+            let lacks_copy = match has(it, CopyState::Ready) {
+                // If the requests are still held, the ready copy does not serve them, as when it is drained.
+                true => orders.paused && has(it, CopyState::Starting),
+                false => has(it, CopyState::Starting) || !has(it, CopyState::Failed),
+            };
+            lacks_copy && !it.awaits_first_start()
         });
         if let Some(hosts) = name_hosts(starting.map(|it| &*it.report.host)).filter(|_| waited < timeout) {
             return Next::WaitFor(format!("{from} to start again on {hosts}"));
