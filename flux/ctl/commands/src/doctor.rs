@@ -12,6 +12,7 @@ mod key_store;
 mod policies;
 mod routes;
 mod seal_keys;
+mod stale_balancers;
 mod tcp_ports;
 mod traffic;
 
@@ -95,6 +96,7 @@ pub fn run<'a>(
                 // Without a leader, which `quorum` reports, each further check would only wait for its timeout.
                 if services.is_ok() || cluster.responding().any(|(_, facts)| facts.status.ready) {
                     findings.extend(Box::pin(hosts::examine(session)).await);
+                    findings.extend(Box::pin(stale_balancers::examine(&session.client)).await);
                     findings.extend(Box::pin(instances::examine(&session.client, &expired)).await);
                     // If the leader cannot be asked, the check of the balancers says so.
                     findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));

@@ -184,6 +184,17 @@ fn drain_of_a_copy_that_awaits_its_ready_barrier_does_not_stall_its_start() {
 }
 
 #[test]
+fn doctor_names_a_connected_balancer_that_applies_no_revision() {
+    with_cluster(one_node("follow_stale_balancer"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1").await;
+        site.expect(0, "doctor").await;
+        let laggard = site.registry.participate("laggard", None);
+        laggard.joined().await;
+        assert!(site.expect(1, "doctor").await.contains("laggard serves a stale catalog"));
+    });
+}
+
+#[test]
 fn end_of_a_drain_applies_while_the_supervisor_drains_the_copy_itself() {
     with_cluster(one_node("follow_up_in_drain"), async |cluster| {
         let site = Site::start(cluster, 1, "--version good1 --stop-first --deadline 5m").await;
