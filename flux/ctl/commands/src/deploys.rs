@@ -264,7 +264,7 @@ fn print_unchanged(
 ) -> Result<(), CliError> {
     let version = &change.current_version;
     let text = match presence {
-        Presence::Up => format!("{service}: already runs {version}"),
+        Presence::Up | Presence::Unconfirmed { .. } => format!("{service}: already runs {version}"),
         Presence::Down { .. } | Presence::NotInstalled => {
             format!("{service}: {version} is already recorded, but no instance of it is up")
         }

@@ -9,6 +9,8 @@ use crate::availability::reported_placements;
 pub(super) enum Presence {
     /// A copy of it is up.
     Up,
+    /// An instance is up, but no host reports a ready copy. The copy has crashed, or its host's report is late.
+    Unconfirmed { cause: String },
     /// The service has placements, or instances of that version, but no copy of it is up.
     Down { cause: String },
     /// Nothing is there to run it yet.
@@ -26,15 +28,15 @@ pub(super) async fn read_presence(
         Err(error) if error.code() == Code::Unimplemented => Vec::new(),
         result => result.map_err(failed)?,
     };
-    // The hosts come first, because the record of a crashed copy is up until it expires.
     let has_failed = |placement: &Placement| placement.ready == 0 && !placement.problem.is_empty();
-    if let Some(first) = placements.first().filter(|_| placements.iter().all(has_failed)) {
-        return Ok(Presence::Down { cause: format!("{}: {}", first.host, first.problem) });
-    }
     let mut instances = Box::pin(session.client.list(Some(service))).await.map_err(failed)?.value;
     instances.retain(|instance| instance.version == version);
     let is_up = instances.iter().any(|instance| instance.status == Status::Up)
         || placements.iter().any(|placement| placement.worker && !has_failed(placement));
+    if let Some(first) = placements.first().filter(|_| placements.iter().all(has_failed)) {
+        let cause = format!("{}: {}", first.host, first.problem);
+        return Ok(if is_up { Presence::Unconfirmed { cause } } else { Presence::Down { cause } });
+    }
     Ok(match instances.first() {
         _ if is_up => Presence::Up,
         Some(first) => {

@@ -110,7 +110,11 @@ async fn require_ready_copy(session: &Session<'_>, service: &str, version: &str)
     if version.is_empty() {
         return Ok(());
     }
-    let Presence::Down { cause } = read_presence(session, service, version).await? else { return Ok(()) };
+    let (Presence::Down { cause } | Presence::Unconfirmed { cause }) =
+        read_presence(session, service, version).await?
+    else {
+        return Ok(());
+    };
     session.log(&format!(
         "{service}: no host has a ready copy of {version} ({cause}); `registryctl doctor` names the remedy"
     ));
