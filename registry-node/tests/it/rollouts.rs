@@ -90,7 +90,7 @@ async fn commands_report_each_result_with_its_exit_code() {
     assert_eq!(ids(&client).await, ["10.0.0.7-v2"]);
     run(url, "deploy web v2", 0, "web: already runs v2").await;
     run(url, "drain 10.0.0.7-v2", 0, "draining").await;
-    run(url, "deploy web v2", 6, "already recorded, but no copy of it is up").await;
+    run(url, "deploy web v2", 6, "no copy of it is up (10.0.0.7-v2 has the status draining)").await;
     run(url, "up 10.0.0.7-v2", 0, "up").await;
     run(url, "deploy web broken", 7, "web: rolled back broken: 10.0.0.7: exited with 3").await;
     run(url, "rollback web", 0, "nothing changed").await;
