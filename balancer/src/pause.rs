@@ -11,6 +11,9 @@ use crate::cidr::AddressRange;
 /// The services that are paused or stopped, by name.
 pub type Pauses = BTreeMap<Arc<str>, Pause>;
 
+/// The names of the services that have a [gap](flux_records::Pause::GAP_SUFFIX).
+pub type Gaps = BTreeSet<Arc<str>>;
+
 /// What happens to the new requests of one service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pause {

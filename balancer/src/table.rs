@@ -7,9 +7,9 @@ use std::sync::{Arc, LazyLock};
 
 use rpds::{RedBlackTreeMapSync, VectorSync};
 
-use crate::pause::Pauses;
+use crate::pause::{Gaps, Pauses};
 use crate::picker::Strategy;
-use crate::pool::{Entry, Pool};
+use crate::pool::{Entry, HealthStatus, Pool};
 use crate::route::{Limits, MatchError, MatchInput, Routes, Selector, Subset};
 
 pub(crate) mod local;
@@ -56,9 +56,17 @@ pub struct Table {
     pub removed_routes: Vec<Arc<str>>,
     /// The services that are paused or stopped.
     pub pauses: Arc<Pauses>,
+    /// The services of which a host is between two copies. A request that finds no endpoint waits for the next copy.
+    pub gaps: Arc<Gaps>,
 }
 
 impl Table {
+    /// Whether `service` has a gap, and no healthy endpoint at all.
+    pub fn awaits_copy(&self, service: &str) -> bool {
+        let mut entries = self.services.get(service).into_iter().flat_map(|pool| pool.entries());
+        self.gaps.contains(service) && !entries.any(|entry| entry.health == HealthStatus::Up)
+    }
+
     /// Returns a table with empty pools, for use before the first catalog arrives.
     pub fn empty(routes: Arc<Routes>) -> Table {
         let pools = routes.selectors().iter().map(|_| Arc::default()).collect();
@@ -78,6 +86,7 @@ impl Table {
             subsets: RedBlackTreeMapSync::new_sync(),
             removed_routes: Vec::new(),
             pauses: Arc::default(),
+            gaps: Arc::default(),
         }
     }
 

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use flux_client::tables::{Problem, ProblemKind, Table, TableUpdate};
-use flux_records::PauseOwner;
 use flux_records::drain::HostDrain;
+use flux_records::{Pause, PauseOwner};
 use tracing::{info, warn};
 
 use super::state::State;
 use super::tables::Tables;
-use crate::pause::Mode;
+use crate::pause::{Gaps, Mode};
 use crate::readiness::Readiness;
 
 /// How often the requests of a service are counted until none is left.
@@ -35,6 +35,8 @@ pub type Rows = BTreeMap<String, String>;
 /// The balancer's copy of the table.
 pub struct PauseTracker {
     rows: Rows,
+    /// They last for seconds, so the cache on disk omits them.
+    gaps: Gaps,
     /// The key of the row that drains this balancer's host.
     drain_key: String,
     /// The addresses of every drained host, by the key of its row.
@@ -55,6 +57,7 @@ impl PauseTracker {
         let (rows, drained_hosts, busy, lost) = Default::default();
         PauseTracker {
             rows,
+            gaps: Gaps::new(),
             drain_key: HostDrain::key(name),
             drained_hosts,
             readiness,
@@ -70,7 +73,9 @@ impl PauseTracker {
     }
 
     /// Applies the rows from the cache on disk.
-    pub fn restore(&mut self, rows: Rows, state: &mut State) {
+    pub fn restore(&mut self, mut rows: Rows, state: &mut State) {
+        // Release 0.1.5 saves a gap as if it were the pause of another service.
+        rows.retain(|key, _| HostDrain::host_of(key).is_some() || !key.ends_with(Pause::GAP_SUFFIX));
         self.apply_drain(rows.get(&self.drain_key));
         self.busy.insert(self.drain_key.clone());
         for (service, row) in rows.iter().filter(|(key, _)| HostDrain::host_of(key).is_none()) {
@@ -91,12 +96,18 @@ impl PauseTracker {
         self.has_arrived = true;
         let mut changes = update.rows;
         if update.reset {
+            self.gaps.clear();
             for service in self.rows.keys().chain(self.drained_hosts.keys()) {
                 changes.entry(service.clone()).or_default();
             }
         }
         let mut has_changed = false;
         for (service, row) in changes {
+            if let Some(service) = service.strip_suffix(Pause::GAP_SUFFIX).filter(|name| !name.is_empty()) {
+                self.gaps.remove(service);
+                self.gaps.extend(row.map(|_| service.into()));
+                continue;
+            }
             let row = row.map(|row| String::from_utf8_lossy(&row.value).into_owned());
             if HostDrain::host_of(&service).is_some() {
                 self.note_host(&service, row.as_ref(), tables);
@@ -136,6 +147,7 @@ impl PauseTracker {
                 self.rows.remove(&service);
             }
         }
+        state.set_gaps(&self.gaps);
         has_changed
     }
 

@@ -11,7 +11,7 @@ use flux_records::PauseOwner;
 use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Policy};
 use super::record::{Deploys, PreviousTraffic, Traffic};
-use crate::pause::{Mode, Pause, Pauses};
+use crate::pause::{Gaps, Mode, Pause, Pauses};
 use crate::pool::{Pool, Split, Splits};
 use crate::route::{Routes, Selector};
 use crate::table::Table;
@@ -159,6 +159,14 @@ impl Pools {
         }
         self.touched.insert(service.into());
         self.is_current = false;
+    }
+
+    /// Replaces [`Table::gaps`].
+    pub fn set_gaps(&mut self, gaps: &Gaps) {
+        if *self.table.gaps != *gaps {
+            self.table.gaps = Arc::new(gaps.clone());
+            self.is_current = false;
+        }
     }
 
     /// Adds the health paths of the touched services to their pauses, and decides whether internal calls pass. A path outlasts

@@ -12,6 +12,7 @@ use prometheus::IntGauge;
 
 use super::context::RequestContext;
 use super::local_reply::{LocalReply, ReplyKind};
+use super::pick;
 use super::worker::Worker;
 use crate::clock;
 use crate::pause::Mode;
@@ -24,6 +25,9 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// The time between two of a worker's releases, so that a service that has just resumed does not get all held requests at
 /// once.
 const RELEASE_GAP: Duration = Duration::from_millis(1);
+
+/// The longest wait during a gap, which is that of a deploy's pause.
+const GAP_HOLD: Duration = Duration::from_secs(120);
 
 /// The text for a stopped service without a message.
 const MAINTENANCE: &str = "This service is down for maintenance.";
@@ -53,6 +57,13 @@ fn is_exempt(worker: &Worker, service: &str, client: Option<IpAddr>, is_internal
     worker.table.latest().table.pauses.get(service).is_some_and(|pause| pause.passes(client, is_internal))
 }
 
+/// Whether the request has no endpoint, but can expect one from a host that is between two copies of `service`.
+pub fn is_in_gap(context: &RequestContext, service: &str) -> bool {
+    let latest = context.worker.table.latest();
+    latest.table.awaits_copy(service)
+        || latest.table.gaps.contains(service) && !pick::has_healthy_endpoint(context, &[])
+}
+
 /// Waits until `service` resumes. `probed_path` is the path of a request that may be a health check.
 pub async fn wait(
     context: &mut RequestContext,
@@ -69,16 +80,17 @@ pub async fn wait(
                 return Poll::Ready(Verdict::ClientLeft);
             }
             let latest = worker.table.latest();
-            let Some(pause) = latest.table.pauses.get(service) else {
-                return Poll::Ready(Verdict::Resumed(max_hold));
-            };
-            max_hold = match &pause.mode {
-                _ if pause.passes(client, is_internal) => return Poll::Ready(Verdict::Exempt(client)),
-                _ if probed_path.is_some_and(|path| pause.health_paths.contains(path)) => {
-                    return Poll::Ready(Verdict::Reply(None, LocalReply::plain(StatusCode::OK, "OK")));
-                }
-                Mode::Stopped { message, .. } => return Poll::Ready(stopped(message)),
-                Mode::Paused { max_hold_ms } => Duration::from_millis(u64::from(*max_hold_ms)),
+            max_hold = match latest.table.pauses.get(service) {
+                None if is_in_gap(context, service) => GAP_HOLD,
+                None => return Poll::Ready(Verdict::Resumed(max_hold)),
+                Some(pause) => match &pause.mode {
+                    _ if pause.passes(client, is_internal) => return Poll::Ready(Verdict::Exempt(client)),
+                    _ if probed_path.is_some_and(|path| pause.health_paths.contains(path)) => {
+                        return Poll::Ready(Verdict::Reply(None, LocalReply::plain(StatusCode::OK, "OK")));
+                    }
+                    Mode::Stopped { message, .. } => return Poll::Ready(stopped(message)),
+                    Mode::Paused { max_hold_ms } => Duration::from_millis(u64::from(*max_hold_ms)),
+                },
             };
             place = place.take().or_else(|| Place::take(&worker));
             if place.is_none() || since.elapsed() >= max_hold {

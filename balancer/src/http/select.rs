@@ -120,16 +120,20 @@ impl UpstreamSelector {
     fn paused_target(&self, context: &RequestContext, has_no_endpoint: bool) -> Option<Arc<str>> {
         let (routes, latest) = (&context.local.table.routes, context.worker.table.latest());
         let pauses = &latest.table.pauses;
-        let holds = |service: &&Arc<str>| {
-            pauses.get(*service).is_some_and(|pause| !pause.passes(self.exempt_client, context.is_internal))
+        let holds = |service: &&Arc<str>| match pauses.get(*service) {
+            Some(pause) => !pause.passes(self.exempt_client, context.is_internal),
+            None => has_no_endpoint && pause::is_in_gap(context, service),
         };
         let mut targets =
             context.route().targets(context.target_draw).take(if has_no_endpoint { usize::MAX } else { 1 });
         targets.find_map(|target| match &routes.selector(target.selector).service {
             Some(service) => Some(service).filter(holds).cloned(),
-            None if has_no_endpoint => {
-                pauses.keys().filter(|service| !routes.is_only_named(service)).find(holds).cloned()
-            }
+            None if has_no_endpoint => pauses
+                .keys()
+                .chain(latest.table.gaps.iter())
+                .filter(|service| !routes.is_only_named(service))
+                .find(holds)
+                .cloned(),
             None => None,
         })
     }

@@ -55,6 +55,10 @@ impl Pause {
     /// The row of a pause that belongs to a deploy. Balancers read it as any other.
     pub const OF_DEPLOY: &'static [u8] = br#"{"deploy":true,"maxHoldMs":120000,"state":"paused"}"#;
 
+    /// Follows a service's name in the key of a row that marks a *gap*: a host has stopped its copies, and is about to start
+    /// others. Only the requests that find no instance wait. Needs feature level 10, and older balancers ignore it.
+    pub const GAP_SUFFIX: &'static str = "\tgap";
+
     /// Returns the value of the row, which is JSON with sorted keys. Rows are compared as bytes, so another order would
     /// turn a repeated pause into a change.
     pub fn encode(&self) -> Vec<u8> {

@@ -21,9 +21,9 @@ async function load() {
   /** @type {Pauses} */
   const pauses = { services: new Map(), drains: new Map() };
   for (const [key, row] of await loadRows("pauses")) {
-    if (!key.startsWith(HOST_PREFIX)) {
+    if (!key.includes(HOST_PREFIX)) {
       pauses.services.set(key, row);
-    } else if (isDrained(row)) {
+    } else if (key.startsWith(HOST_PREFIX) && isDrained(row)) {
       const host = key.slice(HOST_PREFIX.length);
       const addresses = Array.isArray(row.addresses) ? row.addresses : [];
       pauses.drains.set(host, { host, addresses, by: String(row.by ?? ""), why: String(row.why ?? ""), atMs: Number(row.atMs ?? 0) });

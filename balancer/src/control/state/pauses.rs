@@ -7,7 +7,7 @@ use std::time::Duration;
 use flux_records::PauseOwner;
 
 use super::State;
-use crate::pause::Mode;
+use crate::pause::{Gaps, Mode};
 use crate::route::Selector;
 
 impl State {
@@ -20,6 +20,11 @@ impl State {
         }
         self.pools.set_pause(service, mode);
         self.retagged.insert(service.into());
+    }
+
+    /// Sets the services that have a gap, from the next table.
+    pub fn set_gaps(&mut self, gaps: &Gaps) {
+        self.pools.set_gaps(gaps);
     }
 
     /// Whether `service` is paused or stopped.

@@ -57,7 +57,11 @@ pub async fn ask(
     let answer = loop {
         let answer = send(context, auth, downstream.request(), &fields, address).await;
         let latest = context.worker.table.latest();
-        let is_held = latest.table.pauses.get(&auth.service).is_some_and(|pause| !pause.exempts(address));
+        let is_held = latest
+            .table
+            .pauses
+            .get(&auth.service)
+            .map_or_else(|| latest.table.awaits_copy(&auth.service), |pause| !pause.exempts(address));
         match answer {
             Ok(answer) => break Ok(answer),
             Err(Unanswered::Failed(why)) if !is_held => break Err(why),

@@ -125,7 +125,10 @@ impl Catalog {
         let mut revealed = Vec::new();
         for (service, before, after) in changes {
             if before.orders.paused != after.orders.paused {
-                self.set_deploy_pause(&service, after.orders.paused);
+                self.set_deploy_pause(service.as_str(), after.orders.paused);
+            }
+            if before.orders.has_gap != after.orders.has_gap {
+                self.set_deploy_pause(&format!("{service}{}", Pause::GAP_SUFFIX), after.orders.has_gap);
             }
             if (before.shares(), &before.running, before.orders.standby())
                 != (after.shares(), &after.running, after.orders.standby())
@@ -144,12 +147,10 @@ impl Catalog {
     }
 
     /// Adds or removes a deploy's pause. An operator's pause or stop stays as it is.
-    fn set_deploy_pause(&mut self, service: &ServiceName, paused: bool) {
-        let write = match self.table(Table::Pauses).get(service.as_str()) {
-            None if paused => RowWrite::put(service.as_str(), Pause::OF_DEPLOY),
-            Some(row) if !paused && PauseOwner::of(&row.value) == PauseOwner::Deploy => {
-                RowWrite::delete(service.as_str())
-            }
+    fn set_deploy_pause(&mut self, key: &str, paused: bool) {
+        let write = match self.table(Table::Pauses).get(key) {
+            None if paused => RowWrite::put(key, Pause::OF_DEPLOY),
+            Some(row) if !paused && PauseOwner::of(&row.value) == PauseOwner::Deploy => RowWrite::delete(key),
             _ => return,
         };
         let _ = self.write_rows(Table::Pauses, &[write]); // if the table is full, the deploy finds no pause

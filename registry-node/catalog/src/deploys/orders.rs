@@ -34,6 +34,10 @@ pub struct ServiceOrders {
     /// The last task whose `--before-deploy` a user has asked to stop, or 0.
     #[serde(skip_serializing_if = "is_default")]
     pub aborted_task: u64,
+    /// Whether a host is between two copies, so that the balancers must hold the requests that find no instance. Applying
+    /// the row changes the table of pauses. Needs feature level 10.
+    #[serde(skip_serializing_if = "is_default")]
+    pub has_gap: bool,
 }
 
 /// The steps before a deploy starts its copies. The last three are those of `--stop-first`.

@@ -93,8 +93,13 @@ impl Versions {
 
     /// Returns whether the leader has a transition to watch for.
     pub fn is_active(&self) -> bool {
-        let ServiceOrders { is_renewing, paused, assigned, .. } = &self.orders;
-        self.running.is_some() || !self.losers.is_empty() || *is_renewing || *paused || assigned.is_some()
+        let ServiceOrders { is_renewing, paused, has_gap, assigned, .. } = &self.orders;
+        self.running.is_some()
+            || !self.losers.is_empty()
+            || *is_renewing
+            || *paused
+            || *has_gap
+            || assigned.is_some()
     }
 
     /// Returns whether the readers that ignore shares must not see the instances of `version`.

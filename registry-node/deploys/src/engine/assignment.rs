@@ -60,7 +60,9 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
         task: assigned.map(|assigned| assigned.task.clone()),
         delays_start: fleet.unprepared(&versions, follower).is_some(),
         stops_old: catches_up || (orders.stops_old && deploy.is_some()),
-        may_stop: follower.report.state.wants_pause && (!fleet.needs_pause() || is_held()),
+        may_stop: follower.report.state.wants_pause
+            && (orders.has_gap || !fleet.has_gap())
+            && (!fleet.needs_pause() || is_held()),
         standby: orders.standby().filter(is_label).map(str::to_owned),
         keeps_copies: fleet.keeps_copies() && !failpoints::is(Bug::KeptCopyStopped),
         recorded: orders.recorded.clone(),

@@ -7,7 +7,7 @@ use std::{
 
 use flux_records::follow::{CopyState, Profile, Task, TaskKind, TaskReport};
 use registry_catalog::{
-    Catalog, LEVEL_5, LEVEL_8, Record, ServiceName, Status,
+    Catalog, LEVEL_5, LEVEL_8, LEVEL_10, Record, ServiceName, Status,
     deploys::{AssignedTask, Versions},
     tables::Table,
 };
@@ -177,6 +177,15 @@ impl<'a> Fleet<'a> {
             Need::Route | Need::TagRoute => it.is_loss || is_paused,
             Need::MinReady | Need::HeldRequests => false,
         })
+    }
+
+    /// Returns whether a host may be between two copies. The other copies may leave at any moment, or a route may be added, and
+    /// a pause would begin too late for the requests that then find no instance.
+    pub fn has_gap(self) -> bool {
+        let all_stop_first = self.catalog.versions(self.service).orders.deploy_owns_pause();
+        let mut servers = self.present().filter(|host| !host.has(|profile| profile.worker));
+        self.catalog.feature_level() >= LEVEL_10
+            && servers.any(|host| all_stop_first || host.report.state.wants_pause)
     }
 
     /// Returns whether held requests may still get a copy from `follower`, or from a successor that is starting one.

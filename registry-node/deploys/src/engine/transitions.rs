@@ -344,6 +344,7 @@ pub fn for_backup(key: &str, row: &Arc<[u8]>) -> Arc<[u8]> {
             versions.orders.end_deploy();
             (versions.orders.assigned, versions.orders.paused, versions.orders.aborted_task) =
                 (None, false, 0);
+            versions.orders.has_gap = false;
             encode(&versions, LEVEL_5)
         })
     };

@@ -296,10 +296,9 @@ impl Comparison {
             if page.reset_rows {
                 self.live.rows.retain(|key, _| key.0 != table);
             }
-            // The drain of a host is in no backup, and a restore leaves it alone.
-            let is_drain =
-                |key: &str| table == Table::Pauses && flux_records::drain::HostDrain::host_of(key).is_some();
-            for row in page.rows.into_iter().filter(|row| !is_drain(&row.key)) {
+            // The drain of a host and the gap of a service are in no backup, and a restore leaves them alone.
+            let is_transient = |key: &str| table == Table::Pauses && key.contains(KEY_SEPARATOR);
+            for row in page.rows.into_iter().filter(|row| !is_transient(&row.key)) {
                 if row.deleted {
                     self.live.rows.remove(&(table, digest(&row.key)));
                     self.deleted.insert((table, digest(&row.key)));
