@@ -14,11 +14,12 @@ use crate::table::Table;
 
 const INTERVAL: Duration = Duration::from_millis(500);
 
-/// Keeps the report and the `gauge` current. Never returns.
+/// Keeps the report and the gauges current. Never returns.
 pub async fn report(
     table: Arc<ArcSwap<Table>>,
     readiness: Arc<Readiness>,
-    gauge: IntGaugeVec,
+    held: IntGaugeVec,
+    broken: IntGaugeVec,
     participant: flux_client::Participant,
 ) {
     let mut reported: Option<FloatingAddress> = None;
@@ -33,9 +34,14 @@ pub async fn report(
         });
         if state != reported {
             readiness.set_floating(state);
-            gauge.reset();
+            held.reset();
+            broken.reset();
             if let Some(state) = state {
-                gauge.with_label_values(&[state.address.to_string()]).set(state.is_served().into());
+                let labels = [state.address.to_string()];
+                held.with_label_values(&labels).set(state.is_served().into());
+                broken
+                    .with_label_values(&labels)
+                    .set(state.obstacle().is_some_and(Obstacle::needs_repair).into());
             }
             participant
                 .report(|report| report.set_notices(Topic::FloatingAddresses, state.map(Notice::Floating)));

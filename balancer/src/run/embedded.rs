@@ -47,6 +47,8 @@ pub enum Attempt {
     Refused,
     /// It has closed the connection without a response.
     Broke,
+    /// It has not responded within the response timeout.
+    TimedOut,
 }
 
 /// Sends a request to an endpoint.
@@ -140,6 +142,10 @@ async fn forward(
                         AttemptError::Upstream(fault, detail) => (fault, detail),
                         _ => return Err(StatusCode::BAD_GATEWAY),
                     },
+                    Attempt::TimedOut => {
+                        context.deliveries += 1;
+                        (Fault::Timeout, "timed out".into())
+                    }
                     Attempt::Broke => {
                         context.deliveries += 1;
                         (Fault::Broke, "closed the connection".into())

@@ -159,6 +159,7 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         common.table.clone(),
         common.readiness.clone(),
         common.metrics.floating_address_held.clone(),
+        common.metrics.floating_address_broken.clone(),
         control.participant(),
     ));
     if let Some(mut acme) = acme.map(Box::new) {

@@ -136,6 +136,8 @@ pub struct Metrics {
     pub expired_endpoints: IntGauge,
     /// Whether this host holds its floating address, by address.
     pub floating_address_held: IntGaugeVec,
+    /// Whether the host needs a repair before it can take its floating address.
+    pub floating_address_broken: IntGaugeVec,
     /// Requests that wait for their service to resume.
     pub held: IntGauge,
     /// The size of all buffered request bodies.
@@ -274,6 +276,12 @@ impl Metrics {
                 r,
                 "balancer_floating_address_held",
                 "1 if this host holds the floating address and its --on-takeover has not failed",
+                &["address"],
+            ),
+            floating_address_broken: gauges(
+                r,
+                "balancer_floating_address_broken",
+                "1 if keepalived, its guard or --on-takeover has failed on this host",
                 &["address"],
             ),
             held: gauge(r, "balancer_requests_held", "Requests waiting for their service to resume"),

@@ -145,3 +145,8 @@ pub async fn fetch(client: &Client, path: &str) -> Result<Bytes, Error> {
 pub async fn fetch_anonymously(client: &Client, path: &str) -> Result<Bytes, Error> {
     client.dispatcher.fetch(path, &Bearer::default()).await
 }
+
+/// Returns the longest response timeout of the requests at a draining instance of `service`, or zero if it is unknown.
+pub async fn response_timeout(client: &Client, service: &str) -> Duration {
+    crate::registration::deadline::response_timeout(&client.dispatcher, service).await
+}

@@ -1,5 +1,7 @@
 //! What a plan asks of its supervisor, and what it is told in return.
 
+use std::time::Duration;
+
 use flux_records::follow::{Checks, Profile};
 
 /// The flags of `run` that the plan depends on.
@@ -9,6 +11,30 @@ pub struct Settings {
     pub profile: Profile,
     /// Whether the supervisor outlives its program.
     pub restarts: bool,
+    /// Whether all copies have the same port, so that two cannot run at once.
+    pub has_fixed_port: bool,
+    /// `None` if no hung copy is replaced.
+    pub hang_policy: Option<HangPolicy>,
+}
+
+/// When a hung copy is replaced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct HangPolicy {
+    /// How long it must have been silent.
+    pub after: Duration,
+    /// Whether a flag has asked for it. Only then does it apply to copies that cannot overlap.
+    pub is_explicit: bool,
+}
+
+/// Why a copy of the wanted release stops.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dismissal {
+    /// It hangs.
+    Hung,
+    /// It is a substitute, but the other copy has responded, or a deploy or a reload has begun.
+    Unneeded,
+    /// It is a substitute, and has fallen silent too.
+    AlsoSilent,
 }
 
 /// What the supervisor must do. Releases and copies take their ids from one counter.
@@ -31,6 +57,13 @@ pub enum Action {
         id: u64,
         /// Whether the drain ignores `minReady`, because no new copy can start before it has ended.
         force: bool,
+    },
+    /// Drain and stop a copy at the end of an attempt to replace a hung one. Its requests get their whole response timeout.
+    Dismiss {
+        /// The copy.
+        id: u64,
+        /// The reason.
+        why: Dismissal,
     },
     /// Bring a copy up again if it is still draining. Otherwise let it end.
     Resume(u64),
@@ -102,6 +135,8 @@ pub enum Role {
     Replacement,
     /// The same, with the timeout of a reload.
     Reload,
+    /// It is a replacement for a hung copy, and the first to be killed if memory runs out.
+    Substitute,
 }
 
 /// How a new copy is compared with an old one.

@@ -1,5 +1,6 @@
 //! Starts and stops copies until they are those that the plan wants.
 
+use std::collections::BTreeSet;
 use std::time::Instant;
 
 use flux_records::follow::Orders;
@@ -84,13 +85,18 @@ impl HostPlan {
         let is_blocked =
             self.copies.iter().any(|it| it.release != release && (goal.stops_first || it.is_exclusive));
         let count = if self.releases[&release].has_run { goal.copies.max(1) } else { 1 };
+        let can_overlap = self.can_overlap();
         for slot in 0..count {
             let is_due = !is_wanted || self.setbacks.get(&slot).is_none_or(|it| it.retry_at <= now);
-            // A copy that is still ending may hold its port or its files.
-            if let Some(copy) = self.copies.iter_mut().find(|it| (it.release, it.slot) == (release, slot)) {
+            // A copy that is still ending may hold its port or its files, unless another has already run beside it.
+            let occupies = |copy: &&mut PlannedCopy| {
+                (copy.release, copy.slot) == (release, slot) && !(copy.is_dismissed && can_overlap)
+            };
+            if let Some(copy) = self.copies.iter_mut().find(occupies) {
                 if copy.can_resume && !is_blocked {
                     (copy.state, copy.healthy_since, copy.can_resume) = (Starting, None, false);
                     copy.keeping = Keeping::NotAsked;
+                    copy.health = None;
                     self.actions.push(Action::Resume(copy.id));
                 }
             } else if is_due && self.load(release) && !is_blocked {
@@ -99,7 +105,7 @@ impl HostPlan {
         }
     }
 
-    fn start(&mut self, goal: &Goal, slot: u32) {
+    pub(super) fn start(&mut self, goal: &Goal, slot: u32) {
         self.last_id += 1;
         let Goal { release, role, .. } = *goal;
         let (id, is_on_trial) = (self.last_id, self.wanted != Some(release));
@@ -115,6 +121,8 @@ impl HostPlan {
             is_exclusive: is_on_trial && goal.stops_first,
             can_resume: false,
             keeping: Keeping::NotAsked,
+            health: None,
+            is_dismissed: false,
         });
         let Orders { is_paused, checks_first, .. } = self.orders;
         let comparison =
@@ -142,7 +150,7 @@ impl HostPlan {
     /// Returns whether `release` has as many ready copies as `profile` asks for.
     pub(super) fn is_ready(&self, release: u64, profile: &Profile) -> bool {
         let ready = self.copies.iter().filter(|copy| copy.release == release && copy.state == Ready);
-        ready.count() >= profile.copies.max(1) as usize
+        BTreeSet::from_iter(ready.map(|copy| copy.slot)).len() >= profile.copies.max(1) as usize
     }
 
     /// Returns whether a copy of an earlier release serves in place of the wanted one.

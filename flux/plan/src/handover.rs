@@ -11,6 +11,7 @@ impl HostPlan {
     pub fn is_at_rest(&self) -> bool {
         self.assignment.deploy_id == 0
             && self.job.is_none()
+            && !self.hangs.has_attempt()
             && self.orders.task.is_none()
             && self.copies.iter().all(|copy| copy.state == Ready && !copy.is_on_trial)
             && (self.wanted.is_none() || self.serving().is_some())
@@ -40,6 +41,8 @@ impl HostPlan {
                 is_exclusive: false,
                 can_resume: false,
                 keeping: Keeping::NotAsked,
+                health: None,
+                is_dismissed: false,
             });
             starts.push(Start {
                 id,

@@ -5,13 +5,14 @@
 //! it, and stop every other copy once the wanted ones are ready. `copies` applies that rule, and `releases` decides which
 //! release is wanted and which is the registry's candidate. `job` takes a reload or a task from the registry through its
 //! steps, and `room` has the requests held while copies that cannot overlap change places. `kept` decides which replaced
-//! copies keep running for a lost balancer.
+//! copies keep running for a lost balancer, and `hangs` replaces a copy that no longer responds.
 //!
 //! After each input, and at [`HostPlan::wake_at`], carry out [`HostPlan::actions`] and then send [`HostPlan::report`].
 
 mod action;
 mod copies;
 mod handover;
+mod hangs;
 mod job;
 mod kept;
 mod releases;
@@ -22,7 +23,9 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
-pub use self::action::{Action, Cause, Comparison, Failure, Role, Settings, Start, Work};
+pub use self::action::{
+    Action, Cause, Comparison, Dismissal, Failure, HangPolicy, Role, Settings, Start, Work,
+};
 use flux_records::PinnedImage;
 use flux_records::follow::RESTARTS_PERIOD;
 use flux_records::follow::{
@@ -31,6 +34,8 @@ use flux_records::follow::{
     ENTRIES_MAX, Orders, Profile, Report, TaskReport, TaskState,
 };
 
+use self::hangs::Hangs;
+pub use self::hangs::Health;
 use self::job::Job;
 pub use self::job::RELOAD_HOLD;
 pub use self::kept::KEPT_MAX;
@@ -64,6 +69,7 @@ pub struct HostPlan {
     setbacks: BTreeMap<u32, Setback>,
     /// When copies of the wanted release have exited or failed to start, oldest first.
     crashes: VecDeque<Instant>,
+    hangs: Hangs,
     job: Option<Job>,
     task: Option<TaskReport>,
     /// When the failed `--before-deploy` of the first start may be asked for again.
@@ -94,6 +100,10 @@ struct PlannedCopy {
     /// Whether it was ready when it was told to stop, and so may still be draining.
     can_resume: bool,
     keeping: Keeping,
+    /// `None` for a worker, and until the copy is healthy.
+    health: Option<Health>,
+    /// Whether it is stopping after an attempt to replace a hung copy.
+    is_dismissed: bool,
 }
 
 struct Setback {
@@ -161,6 +171,7 @@ impl HostPlan {
         }
         while self.crashes.pop_front_if(|at| now >= *at + RESTARTS_PERIOD).is_some() {}
         self.follow_image();
+        self.replace_hung(now);
         loop {
             self.reconcile(now);
             if !self.advance_job(now) {
@@ -232,6 +243,11 @@ impl HostPlan {
                 copy.keeping = Keeping::Over;
                 if std::mem::replace(&mut copy.state, Stopping) == Stopping {
                     return;
+                }
+                if self.hangs.involves(id) {
+                    // The slot still has its other copy.
+                    copy.is_dismissed = true;
+                    return self.crashes.push_back(now);
                 }
                 (copy.release, copy.slot, copy.healthy_since)
             }
@@ -309,6 +325,8 @@ impl HostPlan {
             let starting = self.copies.iter().find(|copy| copy.is_on_trial && copy.state == Starting);
             task.detail = starting.map(|copy| copy.detail.clone()).unwrap_or_default();
         }
+        let checked =
+            self.copies.iter().filter(|copy| copy.is_live()).filter_map(|copy| copy.health.as_ref());
         let image = |release: Option<u64>| self.releases[&release?].image.clone();
         Report {
             copies,
@@ -323,6 +341,9 @@ impl HostPlan {
             next_image: image(self.candidate.or(self.prepared)),
             restarts: self.restarts(),
             digests: None,
+            health: checked.map(|health| health.report.clone()).collect(),
+            hang_ms: self.hang_time().map_or(0, |time| time.as_millis().try_into().unwrap_or(u32::MAX)),
+            hung_copies: self.hangs.replaced(),
         }
     }
 
@@ -364,7 +385,7 @@ impl HostPlan {
     /// Returns the copy that a new one is compared with.
     pub fn old_copy(&self) -> Option<u64> {
         let old = self.copies.iter().filter(|copy| copy.is_healthy() && !copy.is_on_trial);
-        old.min_by_key(|copy| Some(copy.release) != self.wanted).map(|copy| copy.id)
+        old.min_by_key(|copy| (Some(copy.release) != self.wanted, copy.is_failing())).map(|copy| copy.id)
     }
 
     /// Returns whether the copy `id` has only been tried, and no reload waits for its end.

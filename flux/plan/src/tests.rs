@@ -1,3 +1,4 @@
+mod hangs;
 mod kept;
 mod random;
 mod renewals;
@@ -18,7 +19,8 @@ struct Host {
 }
 
 fn settings(change: impl FnOnce(&mut Settings)) -> Settings {
-    let mut settings = Settings { profile: Profile { copies: 1, ..Profile::default() }, restarts: false };
+    let mut settings =
+        Settings { profile: Profile { copies: 1, ..Profile::default() }, ..Settings::default() };
     change(&mut settings);
     settings
 }
@@ -87,6 +89,7 @@ impl Host {
                     Action::Stop { id, force } => {
                         format!("{} {}", if force { "force" } else { "stop" }, number(id))
                     }
+                    Action::Dismiss { id, why } => format!("{why:?} {}", number(id)),
                     Action::Resume(id) => format!("resume {}", number(id)),
                     Action::Release(id) => format!("release {}", number(id)),
                     Action::Reloaded(result) => result.map_or("not reloaded", |()| "reloaded").to_owned(),

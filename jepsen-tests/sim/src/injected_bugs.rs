@@ -72,6 +72,7 @@ fn search(bug: Bug) -> Option<Search> {
         Bug::StopBeforeRecord | Bug::GoodReleaseRejected => return Some(Search::Site("Promoted")),
         Bug::UpEndsRetiring => return Some(Search::Site("Drained")),
         Bug::OrderNotInherited => return Some(Search::Site("Ordered")),
+        Bug::BusyCopyReplaced => return Some(Search::Site("Replaced")),
         Bug::StopFirstForgotten => return Some(Search::Site("Alone")),
         // These bugs prove the rules of the site test.
         Bug::KeyWriteDropped

@@ -12,6 +12,7 @@
 //! truth       what really runs, which `rules` judges
 //! ```
 
+mod hangs;
 mod links;
 mod machine;
 mod operator;

@@ -56,6 +56,9 @@ pub struct GuardStatus {
     pub visitors_address: Option<IpAddr>,
     /// Whether the host has an `--on-takeover`.
     pub has_takeover: bool,
+    /// Whether that command has yet to succeed since the host last lacked the address.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub awaits_takeover: bool,
 }
 
 /// Why a host cannot take its floating address.
@@ -77,6 +80,13 @@ pub enum Obstacle {
     /// A reason of a later release.
     #[serde(other)]
     Unknown,
+}
+
+impl Obstacle {
+    /// Returns whether it lasts until an operator repairs the host.
+    pub fn needs_repair(self) -> bool {
+        matches!(self, Obstacle::Stopped | Obstacle::Fault | Obstacle::TakeoverFailed | Obstacle::NoGuard)
+    }
 }
 
 /// A network that the hosts share.

@@ -12,6 +12,10 @@ pub const ENTRIES_MAX: usize = 8;
 pub const TEXT_BYTES_MAX: usize = 256;
 /// The period that [`Report::restarts`] covers.
 pub const RESTARTS_PERIOD: Duration = Duration::from_mins(10);
+/// The period that [`Report::hung_copies`] covers.
+pub const HANGS_PERIOD: Duration = Duration::from_hours(24);
+/// The limit of [`Report::health`]. A supervisor has up to 32 slots, each with up to four copies that are checked.
+const HEALTH_ENTRIES_MAX: usize = 128;
 /// The limits of [`Report::output`].
 const OUTPUT_LINES_MAX: usize = 20;
 const OUTPUT_BYTES_MAX: usize = 8 << 10;
@@ -71,6 +75,10 @@ pub struct Orders {
     pub checks_first: bool,
     /// The task whose `--before-deploy` must be stopped, or 0.
     pub aborted_task: u64,
+    /// The ids of the failing copies that still complete requests. Needs feature level 10, like the field below.
+    pub working: Vec<String>,
+    /// The ids of the failing copies that are up, and that are known to complete no request.
+    pub stalled: Vec<String>,
 }
 
 /// The requests by which a host compares a new copy with an old one.
@@ -196,6 +204,21 @@ pub struct Report {
     /// The digests of the release that should serve, if `install` has given the supervisor a key.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub digests: Option<Digests>,
+    /// The results of its health checks.
+    pub health: Vec<HealthReport>,
+    /// How long a copy must be silent before it is replaced, or 0 if none is.
+    pub hang_ms: u32,
+    /// How many hung copies it has replaced in the last [`HANGS_PERIOD`].
+    pub hung_copies: u32,
+}
+
+/// The result of a supervisor's health checks of one running copy.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HealthReport {
+    /// The id of the copy's instance.
+    pub id: String,
+    /// Why the copy fails, or `None` if it passes.
+    pub failure: Option<String>,
 }
 
 impl Report {
@@ -220,7 +243,9 @@ impl Report {
         }
         self.copies = merged;
         self.notes.truncate(ENTRIES_MAX);
-        let details = self.copies.iter_mut().map(|copy| &mut copy.detail);
+        self.health.truncate(HEALTH_ENTRIES_MAX);
+        let of_checks = self.health.iter_mut().flat_map(|copy| copy.failure.iter_mut().chain([&mut copy.id]));
+        let details = self.copies.iter_mut().map(|copy| &mut copy.detail).chain(of_checks);
         for text in details.chain(&mut self.notes).chain(self.task.iter_mut().map(|task| &mut task.detail)) {
             text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
         }

@@ -21,6 +21,11 @@ impl PlacementRow {
         format!("{service}{KEY_SEPARATOR}{host}")
     }
 
+    /// Returns the name of the host that has installed `service`. Its token's name is `SERVICE.HOST.SUFFIX`.
+    pub fn host_name(&self, service: &str) -> Option<&str> {
+        self.owner.rsplit_once('.')?.0.strip_prefix(service)?.strip_prefix('.')
+    }
+
     /// Returns the stored form.
     pub fn encode(&self) -> Vec<u8> {
         serde_json::to_vec(self).expect("the fields are plain data")
@@ -68,6 +73,12 @@ pub struct Placement {
     /// Whether it runs a `--before-deploy`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub runs_command: bool,
+    /// How many hung copies its supervisor has replaced in the last 24 hours.
+    #[serde(default, skip_serializing_if = "crate::level_5::is_default")]
+    pub hung_copies: u32,
+    /// Whether the host is drained, and its supervisor does not report.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub off: bool,
     /// How its supervisor was set up, if that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub digests: Option<Digests>,

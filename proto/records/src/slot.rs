@@ -17,6 +17,9 @@ pub const ORDER_KEY: &str = "flux.order";
 /// The key that marks a retiring instance. The catalog sets its value to a revision since which the instance has not been up.
 pub const RETIRING_KEY: &str = "flux.retiring";
 
+/// The key under which the catalog stores why a copy fails its supervisor's health check.
+pub const FAILING_KEY: &str = "flux.failing";
+
 /// The registry's limit on the metadata keys of an instance.
 pub const METADATA_KEYS_MAX: usize = 64;
 

@@ -6678,6 +6678,8 @@ pub mod loss {
         MinReady = 3,
         /// The requests that a deploy holds until it has replaced the copies.
         HeldRequests = 4,
+        /// The jobs of a service that has only workers. Below feature level 10, they count as SERVICE.
+        Jobs = 5,
     }
     impl Need {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -6691,6 +6693,7 @@ pub mod loss {
                 Self::Route => "ROUTE",
                 Self::MinReady => "MIN_READY",
                 Self::HeldRequests => "HELD_REQUESTS",
+                Self::Jobs => "JOBS",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6701,6 +6704,7 @@ pub mod loss {
                 "ROUTE" => Some(Self::Route),
                 "MIN_READY" => Some(Self::MinReady),
                 "HELD_REQUESTS" => Some(Self::HeldRequests),
+                "JOBS" => Some(Self::Jobs),
                 _ => None,
             }
         }
@@ -6735,8 +6739,7 @@ pub struct AbsentBalancer {
     /// The time since then.
     #[prost(uint64, tag = "5")]
     pub absent_ms: u64,
-    /// Whether supervisors keep the old copies that it knows. That ends after a day, and once its host is drained if it
-    /// has stopped.
+    /// Whether supervisors keep the old copies that it knows. That ends after a day, and once its host is drained.
     #[prost(bool, tag = "6")]
     pub keeps_copies: bool,
 }
@@ -7591,6 +7594,9 @@ pub struct ListHostsRequest {
     /// `admin`, or a host's token.
     #[prost(bool, tag = "1")]
     pub brief: bool,
+    /// Also ask the leader for the state of each host.
+    #[prost(bool, tag = "2")]
+    pub states: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7601,6 +7607,84 @@ pub struct ListHostsResponse {
     pub hosts: ::prost::alloc::vec::Vec<Host>,
     #[prost(message, repeated, tag = "3")]
     pub invitations: ::prost::alloc::vec::Vec<Invitation>,
+    /// In the order of `hosts`. Empty unless the request has `states` and the cluster is at feature level 10.
+    #[prost(message, repeated, tag = "4")]
+    pub states: ::prost::alloc::vec::Vec<HostStatus>,
+}
+/// What the leader hears from the node, the balancer and the supervisors of a host.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HostStatus {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "host_status::State", tag = "2")]
+    pub state: i32,
+    /// Names the programs that are silent, as in `its node and its balancer`, or is empty.
+    #[prost(string, tag = "3")]
+    pub silent: ::prost::alloc::string::String,
+    /// The host's address, and those under which its supervisors report.
+    #[prost(string, repeated, tag = "4")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the host is drained, and the drain or its absence began less than 30 minutes ago.
+    #[prost(bool, tag = "5")]
+    pub may_be_absent: bool,
+}
+/// Nested message and enum types in `HostStatus`.
+pub mod host_status {
+    #[non_exhaustive]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// The host runs nothing that reports, or the leader is new.
+        Unspecified = 0,
+        Up = 1,
+        /// Some of its programs are silent.
+        Degraded = 2,
+        /// All of them are silent.
+        Down = 3,
+        /// It is drained, and not all of its programs are silent.
+        Drained = 4,
+        /// It is drained, and all of them are silent.
+        Off = 5,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Up => "UP",
+                Self::Degraded => "DEGRADED",
+                Self::Down => "DOWN",
+                Self::Drained => "DRAINED",
+                Self::Off => "OFF",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "UP" => Some(Self::Up),
+                "DEGRADED" => Some(Self::Degraded),
+                "DOWN" => Some(Self::Down),
+                "DRAINED" => Some(Self::Drained),
+                "OFF" => Some(Self::Off),
+                _ => None,
+            }
+        }
+    }
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -13696,6 +13780,26 @@ pub struct FollowRequest {
     /// Set if `registryctl install` has given it a key.
     #[prost(message, optional, tag = "22")]
     pub digests: ::core::option::Option<SetupDigests>,
+    /// The results of its health checks. The first 128 are kept. They have an effect from feature level 10 on.
+    #[prost(message, repeated, tag = "23")]
+    pub health: ::prost::alloc::vec::Vec<FollowerHealth>,
+    /// How long a copy must be silent before the follower replaces it, or 0 if it replaces none.
+    #[prost(uint32, tag = "24")]
+    pub hang_ms: u32,
+    /// How many hung copies it has replaced in the last 24 hours.
+    #[prost(uint32, tag = "25")]
+    pub hung_copies: u32,
+}
+/// The result of a follower's health checks of one running copy.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FollowerHealth {
+    /// The id of the copy's instance.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// Why the copy fails, or empty if it passes. The first 256 bytes are kept.
+    #[prost(string, tag = "2")]
+    pub failure: ::prost::alloc::string::String,
 }
 /// Keyed digests of what a supervisor runs. The registry does not have the key.
 #[non_exhaustive]
@@ -13956,6 +14060,12 @@ pub struct FollowerOrders {
     /// The task whose command must be stopped, or 0.
     #[prost(uint64, tag = "19")]
     pub aborted_task: u64,
+    /// The ids of the failing copies that have completed a request within `hang_ms`, or within a minute if that is longer.
+    #[prost(string, repeated, tag = "20")]
+    pub working: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The ids of the failing copies that are up, and that are known to have completed none in that time.
+    #[prost(string, repeated, tag = "21")]
+    pub stalled: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Tells apart the releases that have one version.
 #[non_exhaustive]
@@ -15035,6 +15145,12 @@ pub struct Placement {
     /// Whether it runs the command that precedes a deploy or a first start.
     #[prost(bool, tag = "14")]
     pub runs_command: bool,
+    /// How many hung copies its supervisor has replaced in the last 24 hours.
+    #[prost(uint32, tag = "15")]
+    pub hung_copies: u32,
+    /// Whether the host is drained, and its supervisor does not report.
+    #[prost(bool, tag = "16")]
+    pub off: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -9818,6 +9818,15 @@ impl serde::Serialize for FollowRequest {
         if self.digests.is_some() {
             len += 1;
         }
+        if !self.health.is_empty() {
+            len += 1;
+        }
+        if self.hang_ms != 0 {
+            len += 1;
+        }
+        if self.hung_copies != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.FollowRequest", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -9893,6 +9902,15 @@ impl serde::Serialize for FollowRequest {
         if let Some(v) = self.digests.as_ref() {
             struct_ser.serialize_field("digests", v)?;
         }
+        if !self.health.is_empty() {
+            struct_ser.serialize_field("health", &self.health)?;
+        }
+        if self.hang_ms != 0 {
+            struct_ser.serialize_field("hangMs", &self.hang_ms)?;
+        }
+        if self.hung_copies != 0 {
+            struct_ser.serialize_field("hungCopies", &self.hung_copies)?;
+        }
         struct_ser.end()
     }
 }
@@ -9933,6 +9951,11 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
             "nextImage",
             "restarts",
             "digests",
+            "health",
+            "hang_ms",
+            "hangMs",
+            "hung_copies",
+            "hungCopies",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -9959,6 +9982,9 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
             NextImage,
             Restarts,
             Digests,
+            Health,
+            HangMs,
+            HungCopies,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -10003,6 +10029,9 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                             "nextImage" | "next_image" => Ok(GeneratedField::NextImage),
                             "restarts" => Ok(GeneratedField::Restarts),
                             "digests" => Ok(GeneratedField::Digests),
+                            "health" => Ok(GeneratedField::Health),
+                            "hangMs" | "hang_ms" => Ok(GeneratedField::HangMs),
+                            "hungCopies" | "hung_copies" => Ok(GeneratedField::HungCopies),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -10044,6 +10073,9 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                 let mut next_image__ = None;
                 let mut restarts__ = None;
                 let mut digests__ = None;
+                let mut health__ = None;
+                let mut hang_ms__ = None;
+                let mut hung_copies__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -10188,6 +10220,28 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                             }
                             digests__ = map_.next_value()?;
                         }
+                        GeneratedField::Health => {
+                            if health__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("health"));
+                            }
+                            health__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::HangMs => {
+                            if hang_ms__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("hangMs"));
+                            }
+                            hang_ms__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::HungCopies => {
+                            if hung_copies__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("hungCopies"));
+                            }
+                            hung_copies__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -10216,6 +10270,9 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                     next_image: next_image__.unwrap_or_default(),
                     restarts: restarts__.unwrap_or_default(),
                     digests: digests__,
+                    health: health__.unwrap_or_default(),
+                    hang_ms: hang_ms__.unwrap_or_default(),
+                    hung_copies: hung_copies__.unwrap_or_default(),
                 })
             }
         }
@@ -10665,6 +10722,118 @@ impl<'de> serde::Deserialize<'de> for follower_copy::State {
         deserializer.deserialize_any(GeneratedVisitor)
     }
 }
+impl serde::Serialize for FollowerHealth {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.id.is_empty() {
+            len += 1;
+        }
+        if !self.failure.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.FollowerHealth", len)?;
+        if !self.id.is_empty() {
+            struct_ser.serialize_field("id", &self.id)?;
+        }
+        if !self.failure.is_empty() {
+            struct_ser.serialize_field("failure", &self.failure)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for FollowerHealth {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "id",
+            "failure",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Id,
+            Failure,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "id" => Ok(GeneratedField::Id),
+                            "failure" => Ok(GeneratedField::Failure),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = FollowerHealth;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.FollowerHealth")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<FollowerHealth, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut id__ = None;
+                let mut failure__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Id => {
+                            if id__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("id"));
+                            }
+                            id__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Failure => {
+                            if failure__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("failure"));
+                            }
+                            failure__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(FollowerHealth {
+                    id: id__.unwrap_or_default(),
+                    failure: failure__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.FollowerHealth", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for FollowerOrders {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -10730,6 +10899,12 @@ impl serde::Serialize for FollowerOrders {
         if self.aborted_task != 0 {
             len += 1;
         }
+        if !self.working.is_empty() {
+            len += 1;
+        }
+        if !self.stalled.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.FollowerOrders", len)?;
         if let Some(v) = self.task.as_ref() {
             struct_ser.serialize_field("task", v)?;
@@ -10792,6 +10967,12 @@ impl serde::Serialize for FollowerOrders {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("abortedTask", ToString::to_string(&self.aborted_task).as_str())?;
         }
+        if !self.working.is_empty() {
+            struct_ser.serialize_field("working", &self.working)?;
+        }
+        if !self.stalled.is_empty() {
+            struct_ser.serialize_field("stalled", &self.stalled)?;
+        }
         struct_ser.end()
     }
 }
@@ -10833,6 +11014,8 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
             "checksFirst",
             "aborted_task",
             "abortedTask",
+            "working",
+            "stalled",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -10856,6 +11039,8 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
             IsPaused,
             ChecksFirst,
             AbortedTask,
+            Working,
+            Stalled,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -10897,6 +11082,8 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                             "isPaused" | "is_paused" => Ok(GeneratedField::IsPaused),
                             "checksFirst" | "checks_first" => Ok(GeneratedField::ChecksFirst),
                             "abortedTask" | "aborted_task" => Ok(GeneratedField::AbortedTask),
+                            "working" => Ok(GeneratedField::Working),
+                            "stalled" => Ok(GeneratedField::Stalled),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -10935,6 +11122,8 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                 let mut is_paused__ = None;
                 let mut checks_first__ = None;
                 let mut aborted_task__ = None;
+                let mut working__ = None;
+                let mut stalled__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Task => {
@@ -11055,6 +11244,18 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::Working => {
+                            if working__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("working"));
+                            }
+                            working__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Stalled => {
+                            if stalled__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("stalled"));
+                            }
+                            stalled__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -11080,6 +11281,8 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                     is_paused: is_paused__.unwrap_or_default(),
                     checks_first: checks_first__.unwrap_or_default(),
                     aborted_task: aborted_task__.unwrap_or_default(),
+                    working: working__.unwrap_or_default(),
+                    stalled: stalled__.unwrap_or_default(),
                 })
             }
         }
@@ -14271,6 +14474,255 @@ impl<'de> serde::Deserialize<'de> for HostSeed {
             }
         }
         deserializer.deserialize_struct("registry.v1.HostSeed", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for HostStatus {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.name.is_empty() {
+            len += 1;
+        }
+        if self.state != 0 {
+            len += 1;
+        }
+        if !self.silent.is_empty() {
+            len += 1;
+        }
+        if !self.addresses.is_empty() {
+            len += 1;
+        }
+        if self.may_be_absent {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.HostStatus", len)?;
+        if !self.name.is_empty() {
+            struct_ser.serialize_field("name", &self.name)?;
+        }
+        if self.state != 0 {
+            let v = host_status::State::try_from(self.state)
+                .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", self.state)))?;
+            struct_ser.serialize_field("state", &v)?;
+        }
+        if !self.silent.is_empty() {
+            struct_ser.serialize_field("silent", &self.silent)?;
+        }
+        if !self.addresses.is_empty() {
+            struct_ser.serialize_field("addresses", &self.addresses)?;
+        }
+        if self.may_be_absent {
+            struct_ser.serialize_field("mayBeAbsent", &self.may_be_absent)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for HostStatus {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "name",
+            "state",
+            "silent",
+            "addresses",
+            "may_be_absent",
+            "mayBeAbsent",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Name,
+            State,
+            Silent,
+            Addresses,
+            MayBeAbsent,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "name" => Ok(GeneratedField::Name),
+                            "state" => Ok(GeneratedField::State),
+                            "silent" => Ok(GeneratedField::Silent),
+                            "addresses" => Ok(GeneratedField::Addresses),
+                            "mayBeAbsent" | "may_be_absent" => Ok(GeneratedField::MayBeAbsent),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = HostStatus;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.HostStatus")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<HostStatus, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut name__ = None;
+                let mut state__ = None;
+                let mut silent__ = None;
+                let mut addresses__ = None;
+                let mut may_be_absent__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Name => {
+                            if name__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("name"));
+                            }
+                            name__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::State => {
+                            if state__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("state"));
+                            }
+                            state__ = Some(map_.next_value::<host_status::State>()? as i32);
+                        }
+                        GeneratedField::Silent => {
+                            if silent__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("silent"));
+                            }
+                            silent__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Addresses => {
+                            if addresses__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("addresses"));
+                            }
+                            addresses__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::MayBeAbsent => {
+                            if may_be_absent__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("mayBeAbsent"));
+                            }
+                            may_be_absent__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(HostStatus {
+                    name: name__.unwrap_or_default(),
+                    state: state__.unwrap_or_default(),
+                    silent: silent__.unwrap_or_default(),
+                    addresses: addresses__.unwrap_or_default(),
+                    may_be_absent: may_be_absent__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.HostStatus", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for host_status::State {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        let variant = match self {
+            Self::Unspecified => "STATE_UNSPECIFIED",
+            Self::Up => "UP",
+            Self::Degraded => "DEGRADED",
+            Self::Down => "DOWN",
+            Self::Drained => "DRAINED",
+            Self::Off => "OFF",
+        };
+        serializer.serialize_str(variant)
+    }
+}
+impl<'de> serde::Deserialize<'de> for host_status::State {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "STATE_UNSPECIFIED",
+            "UP",
+            "DEGRADED",
+            "DOWN",
+            "DRAINED",
+            "OFF",
+        ];
+
+        struct GeneratedVisitor;
+
+        impl serde::de::Visitor<'_> for GeneratedVisitor {
+            type Value = host_status::State;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                write!(formatter, "expected one of: {:?}", &FIELDS)
+            }
+
+            fn visit_i64<E>(self, v: i64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Signed(v), &self)
+                    })
+            }
+
+            fn visit_u64<E>(self, v: u64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Unsigned(v), &self)
+                    })
+            }
+
+            fn visit_str<E>(self, value: &str) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                match value {
+                    "STATE_UNSPECIFIED" => Ok(host_status::State::Unspecified),
+                    "UP" => Ok(host_status::State::Up),
+                    "DEGRADED" => Ok(host_status::State::Degraded),
+                    "DOWN" => Ok(host_status::State::Down),
+                    "DRAINED" => Ok(host_status::State::Drained),
+                    "OFF" => Ok(host_status::State::Off),
+                    _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
+                }
+            }
+        }
+        deserializer.deserialize_any(GeneratedVisitor)
     }
 }
 impl serde::Serialize for Instance {
@@ -17900,9 +18352,15 @@ impl serde::Serialize for ListHostsRequest {
         if self.brief {
             len += 1;
         }
+        if self.states {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ListHostsRequest", len)?;
         if self.brief {
             struct_ser.serialize_field("brief", &self.brief)?;
+        }
+        if self.states {
+            struct_ser.serialize_field("states", &self.states)?;
         }
         struct_ser.end()
     }
@@ -17915,11 +18373,13 @@ impl<'de> serde::Deserialize<'de> for ListHostsRequest {
     {
         const FIELDS: &[&str] = &[
             "brief",
+            "states",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             Brief,
+            States,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -17943,6 +18403,7 @@ impl<'de> serde::Deserialize<'de> for ListHostsRequest {
                     {
                         match value {
                             "brief" => Ok(GeneratedField::Brief),
+                            "states" => Ok(GeneratedField::States),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -17963,6 +18424,7 @@ impl<'de> serde::Deserialize<'de> for ListHostsRequest {
                     V: serde::de::MapAccess<'de>,
             {
                 let mut brief__ = None;
+                let mut states__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Brief => {
@@ -17971,6 +18433,12 @@ impl<'de> serde::Deserialize<'de> for ListHostsRequest {
                             }
                             brief__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::States => {
+                            if states__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("states"));
+                            }
+                            states__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -17978,6 +18446,7 @@ impl<'de> serde::Deserialize<'de> for ListHostsRequest {
                 }
                 Ok(ListHostsRequest {
                     brief: brief__.unwrap_or_default(),
+                    states: states__.unwrap_or_default(),
                 })
             }
         }
@@ -18001,6 +18470,9 @@ impl serde::Serialize for ListHostsResponse {
         if !self.invitations.is_empty() {
             len += 1;
         }
+        if !self.states.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ListHostsResponse", len)?;
         if let Some(v) = self.header.as_ref() {
             struct_ser.serialize_field("header", v)?;
@@ -18010,6 +18482,9 @@ impl serde::Serialize for ListHostsResponse {
         }
         if !self.invitations.is_empty() {
             struct_ser.serialize_field("invitations", &self.invitations)?;
+        }
+        if !self.states.is_empty() {
+            struct_ser.serialize_field("states", &self.states)?;
         }
         struct_ser.end()
     }
@@ -18024,6 +18499,7 @@ impl<'de> serde::Deserialize<'de> for ListHostsResponse {
             "header",
             "hosts",
             "invitations",
+            "states",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -18031,6 +18507,7 @@ impl<'de> serde::Deserialize<'de> for ListHostsResponse {
             Header,
             Hosts,
             Invitations,
+            States,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -18056,6 +18533,7 @@ impl<'de> serde::Deserialize<'de> for ListHostsResponse {
                             "header" => Ok(GeneratedField::Header),
                             "hosts" => Ok(GeneratedField::Hosts),
                             "invitations" => Ok(GeneratedField::Invitations),
+                            "states" => Ok(GeneratedField::States),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -18078,6 +18556,7 @@ impl<'de> serde::Deserialize<'de> for ListHostsResponse {
                 let mut header__ = None;
                 let mut hosts__ = None;
                 let mut invitations__ = None;
+                let mut states__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Header => {
@@ -18098,6 +18577,12 @@ impl<'de> serde::Deserialize<'de> for ListHostsResponse {
                             }
                             invitations__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::States => {
+                            if states__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("states"));
+                            }
+                            states__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -18107,6 +18592,7 @@ impl<'de> serde::Deserialize<'de> for ListHostsResponse {
                     header: header__,
                     hosts: hosts__.unwrap_or_default(),
                     invitations: invitations__.unwrap_or_default(),
+                    states: states__.unwrap_or_default(),
                 })
             }
         }
@@ -23483,6 +23969,7 @@ impl serde::Serialize for loss::Need {
             Self::Route => "ROUTE",
             Self::MinReady => "MIN_READY",
             Self::HeldRequests => "HELD_REQUESTS",
+            Self::Jobs => "JOBS",
         };
         serializer.serialize_str(variant)
     }
@@ -23499,6 +23986,7 @@ impl<'de> serde::Deserialize<'de> for loss::Need {
             "ROUTE",
             "MIN_READY",
             "HELD_REQUESTS",
+            "JOBS",
         ];
 
         struct GeneratedVisitor;
@@ -23544,6 +24032,7 @@ impl<'de> serde::Deserialize<'de> for loss::Need {
                     "ROUTE" => Ok(loss::Need::Route),
                     "MIN_READY" => Ok(loss::Need::MinReady),
                     "HELD_REQUESTS" => Ok(loss::Need::HeldRequests),
+                    "JOBS" => Ok(loss::Need::Jobs),
                     _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
                 }
             }
@@ -25961,6 +26450,12 @@ impl serde::Serialize for Placement {
         if self.runs_command {
             len += 1;
         }
+        if self.hung_copies != 0 {
+            len += 1;
+        }
+        if self.off {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.Placement", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -26004,6 +26499,12 @@ impl serde::Serialize for Placement {
         if self.runs_command {
             struct_ser.serialize_field("runsCommand", &self.runs_command)?;
         }
+        if self.hung_copies != 0 {
+            struct_ser.serialize_field("hungCopies", &self.hung_copies)?;
+        }
+        if self.off {
+            struct_ser.serialize_field("off", &self.off)?;
+        }
         struct_ser.end()
     }
 }
@@ -26030,6 +26531,9 @@ impl<'de> serde::Deserialize<'de> for Placement {
             "digests",
             "runs_command",
             "runsCommand",
+            "hung_copies",
+            "hungCopies",
+            "off",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -26048,6 +26552,8 @@ impl<'de> serde::Deserialize<'de> for Placement {
             BlocksDeploys,
             Digests,
             RunsCommand,
+            HungCopies,
+            Off,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -26084,6 +26590,8 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             "blocksDeploys" | "blocks_deploys" => Ok(GeneratedField::BlocksDeploys),
                             "digests" => Ok(GeneratedField::Digests),
                             "runsCommand" | "runs_command" => Ok(GeneratedField::RunsCommand),
+                            "hungCopies" | "hung_copies" => Ok(GeneratedField::HungCopies),
+                            "off" => Ok(GeneratedField::Off),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -26117,6 +26625,8 @@ impl<'de> serde::Deserialize<'de> for Placement {
                 let mut blocks_deploys__ = None;
                 let mut digests__ = None;
                 let mut runs_command__ = None;
+                let mut hung_copies__ = None;
+                let mut off__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -26209,6 +26719,20 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             }
                             runs_command__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::HungCopies => {
+                            if hung_copies__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("hungCopies"));
+                            }
+                            hung_copies__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Off => {
+                            if off__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("off"));
+                            }
+                            off__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -26229,6 +26753,8 @@ impl<'de> serde::Deserialize<'de> for Placement {
                     blocks_deploys: blocks_deploys__.unwrap_or_default(),
                     digests: digests__,
                     runs_command: runs_command__.unwrap_or_default(),
+                    hung_copies: hung_copies__.unwrap_or_default(),
+                    off: off__.unwrap_or_default(),
                 })
             }
         }

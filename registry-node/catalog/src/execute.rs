@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use failpoints::Bug;
-use flux_records::drain::HostDrain;
+use flux_records::{drain::HostDrain, slot::FAILING_KEY};
 
 use super::{
     Catalog, Command, Event, EventKind, HEALTH_LEVEL, Health, InstanceId, LEVEL_4, LEVEL_9, LEVEL_10, Moment,
@@ -93,6 +93,10 @@ impl Catalog {
             Command::SetHealth { term, .. } if *term != entry_term => refused(Refusal::StaleTerm),
             Command::SetHealth { id, reg_rev, check, health, output, .. } => {
                 match self.incarnation(id, Some(*reg_rev)) {
+                    Ok(record) if check == FAILING_KEY && self.has_slot(&record.spec) => {
+                        let failure = (*health == Health::Critical).then(|| clip_output(output));
+                        self.set_own_failure(record, failure, cause)
+                    }
                     Ok(record) => self.set_health(record, check, *health, output, cause),
                     Err(refusal) => refused(refusal),
                 }

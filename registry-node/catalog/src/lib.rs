@@ -35,6 +35,7 @@ pub mod lineage;
 mod lookup;
 mod metadata;
 mod orders;
+mod own_checks;
 mod placements;
 mod retired;
 mod revisions;

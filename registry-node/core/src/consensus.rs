@@ -240,6 +240,11 @@ impl Consensus {
         leadership::followers::has_caught_up(&self.0.node, id).is_ok()
     }
 
+    /// On the leader, returns the time since each node last responded, by id.
+    pub(crate) fn silences(&self) -> BTreeMap<u64, Duration> {
+        leadership::followers::silences(&self.0.node)
+    }
+
     /// Sets the peer URLs, by node id, at which members are sought if their recorded addresses do not respond.
     pub(crate) fn set_host_urls(&self, urls: impl Iterator<Item = (u64, String)>) {
         self.0.members.monitor().set_host_urls(urls.collect());

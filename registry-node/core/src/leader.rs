@@ -238,6 +238,10 @@ impl Coordinator {
             Call::Losses { service, hosts } => {
                 Ok(Response::Losses(Box::pin(inner.losses(service.as_ref(), hosts)).await?))
             }
+            Call::HostStates(hosts) => {
+                inner.confirm(term()?).await?;
+                Ok(Response::HostStates(self.own_host_states(hosts).ok_or(Error::NoLeader)?))
+            }
             Call::Logs(service, call) => Ok(Box::pin(inner.serve_logs(term()?, service, call)).await?),
             Call::Check(call) => Ok(Response::Checked { found: inner.checks.serve(term()?, call).await? }),
             Call::RenewSession(id) => {

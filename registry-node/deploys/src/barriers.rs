@@ -19,11 +19,13 @@ mod tests;
 mod verdict;
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
-use registry_catalog::{Catalog, InstanceId, LEVEL_9, Participant, Phase, Refusal, ServiceName};
+use registry_catalog::{
+    Catalog, InstanceId, LEVEL_9, Participant, Phase, Refusal, ServiceName, tables::Table,
+};
 use serde::{Deserialize, Serialize};
 
 use self::{budget::ReadySets, tables::Served};
@@ -175,6 +177,9 @@ pub struct Tracker {
     /// The names of the balancers that are listed as stopped, which have no entry.
     stopped: Vec<String>,
     roster_version: u64,
+    /// The names of the drained hosts, as of `pauses_revision`.
+    drained: BTreeSet<String>,
+    pauses_revision: u64,
     ticked: Instant,
     /// Increases whenever the result of a barrier or drain may have changed for a reason other than the catalog.
     version: u64,
@@ -233,6 +238,8 @@ impl Tracker {
             entries,
             stopped: roster::stopped_names(catalog),
             roster_version: catalog.roster().version(),
+            drained: roster::drained_hosts(catalog),
+            pauses_revision: catalog.table(Table::Pauses).revision(),
             ticked: now,
             version: 0,
             ready_sets: ReadySets::default(),
@@ -247,6 +254,10 @@ impl Tracker {
     /// Follows the catalog. A participant that has joined again starts without a report. A stopped balancer has no entry,
     /// so it delays and refuses nothing.
     pub fn sync(&mut self, catalog: &Catalog, now: Instant) {
+        let pauses_revision = catalog.table(Table::Pauses).revision();
+        if std::mem::replace(&mut self.pauses_revision, pauses_revision) != pauses_revision {
+            self.drained = roster::drained_hosts(catalog);
+        }
         let roster = catalog.roster();
         if roster.version() == self.roster_version {
             return;
@@ -351,8 +362,9 @@ impl Tracker {
     }
 
     /// Returns the number of participants in `state`. A lost caller does not count, because it has probably just exited.
+    /// Nor does the lost balancer of a drained host.
     pub fn count(&self, state: State) -> usize {
-        let counts = |entry: &&Entry| entry.is_balancer() || state != State::Lost;
+        let counts = |entry: &&Entry| (entry.is_balancer() && !self.is_off(entry)) || state != State::Lost;
         self.entries.values().filter(|entry| entry.state == state).filter(counts).count()
     }
 

@@ -6,11 +6,12 @@
 //! `record` defines the row of a deploy, and `transitions` the changes to the rows. `leader` chooses the transitions from
 //! what `hosts` sees of the instances and `followers`, and from what `judge` concludes about the balancers' counts. `running`
 //! has those of a running deploy, and `upkeep` the others. `assignment` turns the rows into the orders for one supervisor.
-//! `lost` has the rules for lost balancers and expired instances.
+//! `lost` has the rules for lost balancers and expired instances, and `health` those for the supervisors' health checks.
 
 mod assignment;
 mod fleet;
 mod followers;
+mod health;
 mod hosts;
 mod judge;
 mod leader;
@@ -31,7 +32,7 @@ pub use flux_records::{
 };
 
 pub use self::{
-    followers::{FOLLOWER_KEY, FollowerReport},
+    followers::{FOLLOWER_KEY, FollowerReport, VANISHED_AFTER},
     leader::{Engine, FEATURE, Heard, Transition},
     record::{
         Deploy, DeployKind, DeployPlan, Ending, Findings, HISTORY_MAX, HostState, HostStatus,

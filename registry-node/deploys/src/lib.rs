@@ -6,4 +6,5 @@
 
 pub mod barriers;
 pub mod engine;
+pub mod host_states;
 pub mod traffic;

@@ -15,7 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use registry_catalog::{InstanceId, ServiceName};
+use registry_catalog::{InstanceId, ServiceName, Spec};
 
 use self::window::{History, Window};
 pub use self::{
@@ -37,6 +37,17 @@ pub const SAMPLES_MAX: usize = 1_000;
 /// How long a participant's last batch number is kept. Batches older than [`WINDOW`] are ignored, so that is enough to
 /// recognise every repetition.
 const BATCH_MEMORY: Duration = Duration::from_secs(3 * WINDOW.as_secs());
+
+/// Whether an instance has lately completed a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Activity {
+    /// It has.
+    Completes,
+    /// It has had no request, or has failed each.
+    None,
+    /// The counts do not cover the whole period.
+    Unknown,
+}
 
 /// The traffic of the last [`HISTORY`].
 #[derive(Debug)]
@@ -151,6 +162,19 @@ impl TrafficLog {
             !service.versions.is_empty()
         });
         (self.version_count, self.instance_count) = (version_count, instance_count);
+    }
+
+    /// Looks at the last `period`, or at the last [`WINDOW`] if that is shorter.
+    pub fn activity(&self, spec: &Spec, period: Duration, now: Instant) -> Activity {
+        let period = period.min(WINDOW);
+        let version =
+            self.services.get(&spec.service).and_then(|service| service.versions.get(spec.version.as_str()));
+        match version.and_then(|version| version.instances.get(&spec.id)) {
+            Some(window) if window.has_success(self.step_at(now), period) => Activity::Completes,
+            None if self.full_at.is_some_and(|at| now < at + period) => Activity::Unknown,
+            _ if now < self.started + period => Activity::Unknown,
+            _ => Activity::None,
+        }
     }
 
     fn step_at(&self, at: Instant) -> u32 {

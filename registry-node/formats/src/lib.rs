@@ -5,5 +5,6 @@
 pub mod consul;
 pub mod dns;
 pub mod eureka;
+mod passing;
 pub mod prometheus;
 mod spelling;

@@ -9,6 +9,7 @@ use registry_core::{
     metrics::{NodeGauges, traffic},
     registry::{Error, Registry, Role, Statistics},
 };
+use registry_deploys::host_states::{HostReport, Liveness};
 
 use super::Api;
 
@@ -28,6 +29,7 @@ pub async fn exposition(api: &Api, registry: &Registry) -> Result<String, Error>
             write_count_gauges(records.len(), &mut text);
         }
         write_backup_gauges(&reader.host_backups(), &mut text);
+        write_host_gauges(&reader.own_host_states(), &mut text);
         let counted = reader.own_traffic().map(|list| traffic::gather(&list));
         for families in counted.into_iter().chain(reader.availability_metrics()) {
             let encoded = TextEncoder::new().encode_utf8(&families, &mut text);
@@ -98,6 +100,28 @@ fn write_backup_gauges(hosts: &[(String, u64, bool)], out: &mut String) {
     out.extend(
         hosts.iter().map(|(host, _, failed)| format!("{name}{{host=\"{host}\"}} {}\n", u8::from(*failed))),
     );
+}
+
+fn write_host_gauges(hosts: &[HostReport], out: &mut String) {
+    let name = "registry_host_down";
+    gauge(out, name, "1 if all programs of the host are silent; only on the leader");
+    for host in hosts {
+        let is_down = matches!(host.state, Liveness::Down | Liveness::Off);
+        out.extend([name, "{host=\"", &host.name, if is_down { "\"} 1\n" } else { "\"} 0\n" }]);
+    }
+    let name = "registry_host_may_be_absent";
+    gauge(
+        out,
+        name,
+        "1 for 30 minutes after the drain of a host, or after its balancer has then stopped; only on the leader",
+    );
+    for host in hosts {
+        for address in &host.addresses {
+            out.extend([name, "{host=\"", &host.name, "\",address=\""]);
+            escape(address, out);
+            out.push_str(if host.may_be_absent { "\"} 1\n" } else { "\"} 0\n" });
+        }
+    }
 }
 
 /// Writes the legacy gauge that has one series per instance.

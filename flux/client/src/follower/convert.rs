@@ -2,7 +2,8 @@
 //! trusted to have checked them.
 
 use flux_records::follow::{
-    Assignment, Checks, CopyReport, CopyState, Orders, Profile, Report, Task, TaskKind, TaskReport, TaskState,
+    Assignment, Checks, CopyReport, CopyState, HealthReport, Orders, Profile, Report, Task, TaskKind,
+    TaskReport, TaskState,
 };
 use flux_records::{LostBalancers, PinnedImage, ReleaseId, check_version};
 use proto::registry::v1 as wire;
@@ -31,12 +32,25 @@ pub(super) fn set_report(to: &mut wire::FollowRequest, from: Report) {
         next_image,
         restarts,
         digests,
+        health,
+        hang_ms,
+        hung_copies,
     } = from.bounded();
+    to.health = health.into_iter().map(health_report).collect();
+    to.hang_ms = hang_ms;
+    to.hung_copies = hung_copies;
     (to.can_keep, to.can_renew, to.restarts) = (can_keep, can_renew, restarts);
     to.digests = digests.map(wire_digests);
     [to.image, to.next_image] = [image, next_image].map(|it| PinnedImage::text(it.as_ref()));
     (to.copies, to.task) = (copies.into_iter().map(copy).collect(), task.map(task_report));
     (to.has_started, to.wants_pause, to.notes, to.output) = (has_started, wants_pause, notes, output);
+}
+
+fn health_report(from: HealthReport) -> wire::FollowerHealth {
+    let mut to = wire::FollowerHealth::default();
+    to.id = from.id;
+    to.failure = from.failure.unwrap_or_default();
+    to
 }
 
 fn wire_digests(from: flux_records::Digests) -> wire::SetupDigests {
@@ -119,6 +133,8 @@ fn orders(from: wire::FollowerOrders) -> Result<Orders, Error> {
         is_paused,
         checks_first,
         aborted_task,
+        working: from.working,
+        stalled: from.stalled,
     })
 }
 

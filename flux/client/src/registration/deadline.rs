@@ -33,7 +33,7 @@ pub(crate) async fn drain_within<F: Future<Output = Result<BarrierReport, Error>
 }
 
 /// Returns the longest response timeout of the requests at a draining instance of `service`, or zero if it is unknown.
-async fn response_timeout(dispatcher: &Dispatcher, service: &str) -> Duration {
+pub(crate) async fn response_timeout(dispatcher: &Dispatcher, service: &str) -> Duration {
     // Only the setting covers callers without a balancer, and the balancers of release 0.1.5.
     let (of_routes, of_setting) = tokio::join!(
         Box::pin(timeout_of_routes(dispatcher, service)),

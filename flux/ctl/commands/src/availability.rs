@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use flux_client::{Code, Error, Placement};
 use flux_records::Digests;
-use flux_records::follow::RESTARTS_PERIOD;
+use flux_records::follow::{HANGS_PERIOD, RESTARTS_PERIOD};
 use flux_session::Session;
 use proto::registry::v1::{ListUnservedRoutesRequest, UnservedRoutes};
 use tokio::time::{Instant, sleep};
@@ -91,6 +91,14 @@ impl Availability {
         match self.placements.iter().map(|it| u64::from(it.restarts)).sum() {
             0 => String::new(),
             count => format!("{count} in {}", humantime::format_duration(RESTARTS_PERIOD)),
+        }
+    }
+
+    /// Returns how many hung copies have been replaced in the last day, or nothing if none has.
+    pub fn hangs(&self) -> String {
+        match self.placements.iter().map(|placement| u64::from(placement.hung_copies)).sum() {
+            0 => String::new(),
+            count => format!("{count} replaced in {}h", HANGS_PERIOD.as_secs() / 3600),
         }
     }
 

@@ -7,6 +7,7 @@ use flux_client::internal::call;
 use flux_client::{Answer, Client, Code, Error, ParticipantInfo, ParticipantState};
 use flux_records::LostBalancers;
 use flux_session::output::{line, table};
+use flux_session::registry::host_list::{fetch_brief, has_role};
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
 use proto::registry::v1 as wire;
@@ -25,7 +26,8 @@ pub struct Balancers {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Remove a balancer that is gone for good, so that nothing waits for it and no old copy is kept for it.
+    /// Remove a balancer that is gone for good, so that nothing waits for it and no old copy is kept for it. Its host
+    /// loses that role until a balancer starts there again.
     Remove {
         /// The balancer's id, or its name if only one has it.
         id: String,
@@ -103,10 +105,15 @@ pub async fn outwait_silence<T>(
     }
 }
 
-/// Returns the balancers that are not connected.
+/// Returns the balancers that are not connected, apart from those that count as off.
 pub fn silent<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Option<LostBalancers>> {
     Box::pin(async move {
-        let all = list(session).await;
+        let mut all = list(session).await;
+        if let Ok(absent) = Box::pin(session.call(wire::ListAbsentBalancersRequest::default())).await {
+            all.retain(|balancer| {
+                !absent.value.balancers.iter().any(|off| off.id == balancer.id && !off.keeps_copies)
+            });
+        }
         LostBalancers::among(all.iter().map(|it| (it.name.as_str(), it.state != ParticipantState::Connected)))
     })
 }
@@ -120,6 +127,11 @@ fn row(participant: &ParticipantInfo) -> Vec<String> {
     vec![name, id, state, revision.to_string(), lag.to_string(), service]
 }
 
+async fn has_balancer_role(session: &Session<'_>, name: &str) -> bool {
+    let hosts = Box::pin(fetch_brief(session)).await.unwrap_or_default();
+    hosts.iter().any(|host| host.name == name && (has_role(host, "balancer") || has_role(host, "internal")))
+}
+
 async fn remove(
     session: &mut Session<'_>,
     roster: &Answer<Vec<ParticipantInfo>>,
@@ -127,28 +139,40 @@ async fn remove(
 ) -> Result<(), CliError> {
     let hint = "`registryctl balancers` lists the ids".to_owned();
     let named: Vec<_> = roster.value.iter().filter(|participant| participant.name == wanted).collect();
-    let participant = match (roster.value.iter().find(|participant| participant.id == wanted), &named[..]) {
-        (Some(participant), _) | (None, &[participant]) => participant,
-        (None, []) => {
-            return Err(CliError::NotFound {
-                what: format!("no balancer has the id or name {wanted:?}"),
-                hint,
-            });
-        }
-        (None, _) => {
-            let what = format!("{} balancers have the name {wanted:?}; give an id instead", named.len());
-            return Err(CliError::Usage { what, hint });
-        }
-    };
-    let ParticipantInfo { id, name, state, .. } = participant;
+    let lacks_entry = named.is_empty() && has_balancer_role(session, wanted).await;
+    let (id, name, state) =
+        match (roster.value.iter().find(|participant| participant.id == wanted), &named[..]) {
+            (Some(participant), _) | (None, &[participant]) => {
+                (&*participant.id, &*participant.name, Some(participant.state))
+            }
+            (None, []) if lacks_entry => (wanted, wanted, None),
+            (None, []) => {
+                return Err(CliError::NotFound {
+                    what: format!("no balancer has the id or name {wanted:?}"),
+                    hint,
+                });
+            }
+            (None, _) => {
+                let what = format!("{} balancers have the name {wanted:?}; give an id instead", named.len());
+                return Err(CliError::Usage { what, hint });
+            }
+        };
     let answer = session.client.remove_participant(id).await;
     let answer = answer.map_err(|error| CliError::call(format!("cannot remove {id:?}"), error))?;
-    if *state == ParticipantState::Connected {
+    if state.is_none() && has_balancer_role(session, wanted).await {
+        return Err(CliError::Refused {
+            what: format!("the host {wanted} has kept the role of a balancer"),
+            hint: "upgrade the nodes, and use a token with the grant operate".to_owned(),
+        });
+    }
+    if state == Some(ParticipantState::Connected) {
         session.log(&format!("{name} is connected, so it will join again unless it is stopped"));
     }
     if session.output.json {
         return session.print(&line(&json!({"revision": answer.revision, "id": id, "found": answer.value})));
     }
-    session
-        .print(&table(&["NAME", "ID", "STATE"], vec![vec![name.clone(), id.clone(), "removed".to_owned()]]))
+    session.print(&table(
+        &["NAME", "ID", "STATE"],
+        vec![vec![name.to_owned(), id.to_owned(), "removed".to_owned()]],
+    ))
 }

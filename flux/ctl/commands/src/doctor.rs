@@ -1,5 +1,6 @@
 //! The `doctor` command, which examines a live cluster and prints its findings. `checks` judges what this module reads.
 
+mod absent_hosts;
 mod acme;
 mod backups;
 mod checks;
@@ -24,12 +25,14 @@ use flux_client::internal;
 use flux_client::{Client, Code, Error, ErrorKind, Member, TrafficQuery};
 use flux_session::output::console::printable;
 use flux_session::output::{line, unix_ms};
+use flux_session::registry::host_list;
 use flux_session::{CliError, Session};
 use futures_util::future::{LocalBoxFuture, TryFutureExt as _, join_all};
 use proto::registry::v1 as wire;
 use serde_json::json;
 
-use self::checks::{Finding, NodeFacts, Observations, Severity};
+use self::absent_hosts::Entry;
+use self::checks::{About, Finding, NodeFacts, Observations, Severity};
 use crate::certs::overview::Overview;
 use crate::peer_view::PeerViews;
 use crate::{availability, expired};
@@ -43,6 +46,9 @@ The command changes nothing.";
 /// A node that does not respond within this time counts as unreachable. A slow node gets longer once its first bytes have
 /// arrived.
 const NODE_TIMEOUT_MAX: Duration = Duration::from_secs(4);
+
+/// The number of consequences that the text has below a finding. JSON has all.
+const CONSEQUENCES_MAX: usize = 8;
 
 #[derive(Debug, Args)]
 #[allow(missing_docs, reason = "clap would put doc comments in the help")]
@@ -58,12 +64,24 @@ pub struct HostFinding(Finding);
 impl HostFinding {
     /// Creates a finding that does not make `doctor` fail.
     pub fn warning(message: String, remedy: String) -> HostFinding {
-        HostFinding(Finding { check: "host", severity: Severity::Warning, message, remedy })
+        HostFinding(Finding {
+            check: "host",
+            about: About::Cluster,
+            severity: Severity::Warning,
+            message,
+            remedy,
+        })
     }
 
     /// Creates a finding that makes `doctor` exit with 1.
     pub fn problem(message: String, remedy: String) -> HostFinding {
-        HostFinding(Finding { check: "host", severity: Severity::Problem, message, remedy })
+        HostFinding(Finding {
+            check: "host",
+            about: About::Cluster,
+            severity: Severity::Problem,
+            message,
+            remedy,
+        })
     }
 }
 
@@ -74,58 +92,9 @@ pub fn run<'a>(
     of_host: Vec<HostFinding>,
 ) -> LocalBoxFuture<'a, Result<(), CliError>> {
     Box::pin(async move {
-        // Where clusters are mixed, the one with most of the addresses is examined, and the others are named.
-        let members = internal::survey(&session.client).and_then(|()| session.client.members());
-        let mut findings = match Box::pin(members).await {
-            Ok(members) => {
-                // This may wait after an election, which would outdate the other observations.
-                let services = Box::pin(availability::read(session)).await;
-                let (cluster, counted, notes, certificates, expired) = tokio::join!(
-                    Box::pin(observe(session, members.cluster_id, members.value)),
-                    Box::pin(session.client.traffic(TrafficQuery::default())),
-                    Box::pin(crate::traffic::notes(session, "")),
-                    // Reading them needs the grant `certificates` and a current registry.
-                    Box::pin(Overview::read(&session.client)),
-                    Box::pin(expired::read(&session.client, None)),
-                );
-                let mut findings = checks::judge(&cluster);
-                findings.extend(history::judge(&cluster));
-                findings.extend(backups::judge(&cluster));
-                findings.extend(key_store::judge(&cluster));
-                findings.extend(copies::judge(&services, &expired));
-                // Without a leader, which `quorum` reports, each further check would only wait for its timeout.
-                if services.is_ok() || cluster.responding().any(|(_, facts)| facts.status.ready) {
-                    findings.extend(Box::pin(hosts::examine(session)).await);
-                    findings.extend(Box::pin(stale_balancers::examine(&session.client)).await);
-                    findings.extend(Box::pin(instances::examine(&session.client, &expired)).await);
-                    // If the leader cannot be asked, the check of the balancers says so.
-                    findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
-                    findings.extend(Box::pin(traffic::examine_overloads(&session.client)).await);
-                    findings.extend(
-                        certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)),
-                    );
-                    findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
-                    findings.extend(Box::pin(routes::examine(&session.client)).await);
-                    findings.extend(Box::pin(policies::examine(&session.client)).await);
-                    findings.extend(Box::pin(tcp_ports::examine(&session.client)).await);
-                    findings.extend(Box::pin(entry::examine(session)).await);
-                    findings.extend(Box::pin(history::examine(&session.client)).await);
-                }
-                findings
-            }
-            Err(error) => {
-                let is_silent = matches!(error.code(), Code::Unavailable | Code::Timeout)
-                    && error.kind() == ErrorKind::Other;
-                let (_, message, mut remedy) =
-                    CliError::call("cannot list the nodes", error).explain(session.endpoints);
-                if is_silent {
-                    remedy += ". On a node from `init` or `join`, see `systemctl status flux-registry`";
-                }
-                vec![Finding { check: "reachability", severity: Severity::Problem, message, remedy }]
-            }
-        };
-        findings.extend(of_host.into_iter().map(|finding| finding.0));
-        let count = |severity| findings.iter().filter(|finding| finding.severity == severity).count();
+        let mut findings = Box::pin(examine(session, Severity::Warning)).await;
+        findings.extend(of_host.into_iter().map(|finding| finding.0.into()));
+        let count = |severity| findings.iter().filter(|entry| entry.finding.severity == severity).count();
         let (problems, warnings) = (count(Severity::Problem), count(Severity::Warning));
         if session.output.json {
             session
@@ -140,15 +109,105 @@ pub fn run<'a>(
     })
 }
 
-fn describe(Finding { check, severity, message, remedy }: &Finding) -> String {
+/// Returns the problems of the cluster as a whole, without those of this host's files. Services that cannot be checked are one.
+pub fn problems<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Vec<String>> {
+    Box::pin(async move {
+        let findings =
+            Box::pin(examine(session, Severity::Problem)).await.into_iter().map(|entry| entry.finding);
+        findings
+            .filter(|finding| finding.severity == Severity::Problem)
+            .map(|finding| finding.message)
+            .collect()
+    })
+}
+
+/// `unchecked` is the severity if the services cannot be read.
+async fn examine(session: &Session<'_>, unchecked: Severity) -> Vec<Entry> {
+    // Where clusters are mixed, the one with most of the addresses is examined, and the others are named.
+    let members = internal::survey(&session.client).and_then(|()| session.client.members());
+    match Box::pin(members).await {
+        Ok(members) => {
+            // This may wait after an election, which would outdate the other observations.
+            let services = Box::pin(availability::read(session)).await;
+            let (cluster, counted, notes, certificates, expired) = tokio::join!(
+                Box::pin(observe(session, members.cluster_id, members.value)),
+                Box::pin(session.client.traffic(TrafficQuery::default())),
+                Box::pin(crate::traffic::notes(session, "")),
+                // Reading them needs the grant `certificates` and a current registry.
+                Box::pin(Overview::read(&session.client)),
+                Box::pin(expired::read(&session.client, None)),
+            );
+            let mut findings = checks::judge(&cluster);
+            findings.extend(history::judge(&cluster));
+            findings.extend(backups::judge(&cluster));
+            findings.extend(key_store::judge(&cluster));
+            findings.extend(copies::judge(&services, &expired, unchecked));
+            let mut states = Vec::new();
+            // Without a leader, which `quorum` reports, each further check would only wait for its timeout.
+            if services.is_ok() || cluster.responding().any(|(_, facts)| facts.status.ready) {
+                findings.extend(Box::pin(hosts::examine(session)).await);
+                findings.extend(
+                    Box::pin(stale_balancers::examine(
+                        &session.client,
+                        cluster.balancers.as_deref().unwrap_or_default(),
+                    ))
+                    .await,
+                );
+                findings.extend(Box::pin(instances::examine(&session.client, &expired)).await);
+                // If the leader cannot be asked, the check of the balancers says so.
+                findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
+                findings.extend(Box::pin(traffic::examine_overloads(&session.client)).await);
+                findings
+                    .extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));
+                findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
+                findings.extend(Box::pin(routes::examine(&session.client)).await);
+                findings.extend(Box::pin(policies::examine(&session.client)).await);
+                findings.extend(Box::pin(tcp_ports::examine(&session.client)).await);
+                findings.extend(Box::pin(entry::examine(session)).await);
+                findings.extend(Box::pin(history::examine(&session.client)).await);
+                // This comes last, so that it knows of each host whose absence another check has noticed.
+                states = host_list::states(session).await;
+            }
+            absent_hosts::group(findings, &states)
+        }
+        Err(error) => {
+            let is_silent =
+                matches!(error.code(), Code::Unavailable | Code::Timeout) && error.kind() == ErrorKind::Other;
+            let (_, message, mut remedy) =
+                CliError::call("cannot list the nodes", error).explain(session.endpoints);
+            if is_silent {
+                remedy += ". On a node from `init` or `join`, see `systemctl status flux-registry`";
+            }
+            vec![
+                Finding {
+                    check: "reachability",
+                    about: About::Cluster,
+                    severity: Severity::Problem,
+                    message,
+                    remedy,
+                }
+                .into(),
+            ]
+        }
+    }
+}
+
+fn describe(Entry { finding, consequences }: &Entry) -> String {
+    let Finding { check, severity, message, remedy, .. } = finding;
     let severity = match severity {
         Severity::Ok => "ok",
         Severity::Warning => "WARNING",
         Severity::Problem => "PROBLEM",
     };
-    let remedy =
-        if remedy.is_empty() { String::new() } else { format!("{:23}Remedy: {}\n", "", printable(remedy)) };
-    format!("{severity:9}{check:14}{}\n{remedy}", printable(message))
+    let mut below = Vec::from_iter(
+        consequences.iter().take(CONSEQUENCES_MAX).map(|other| format!("- {}", other.message)),
+    );
+    if consequences.len() > CONSEQUENCES_MAX {
+        below.push(format!("- and {} more, which `-o json` lists", consequences.len() - CONSEQUENCES_MAX));
+    }
+    below.extend((!remedy.is_empty()).then(|| format!("Remedy: {remedy}")));
+    let below = Vec::from_iter(below.iter().map(|text| format!("{:23}{}\n", "", printable(text)))).concat();
+    format!("{severity:9}{check:14}{}\n{below}", printable(message))
 }
 
 async fn observe(session: &Session<'_>, cluster_id: String, members: Vec<Member>) -> Observations {

@@ -10,9 +10,11 @@ use clap::Subcommand;
 use flux_client::{Code, Error, Member, Role};
 use flux_records::drain::HostDrain;
 use flux_session::output::{line, table, time};
+use flux_session::registry::host_list;
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
 use proto::registry::v1 as wire;
+use proto::registry::v1::host_status::State;
 use serde_json::{Value, json};
 
 use crate::{cluster, drains};
@@ -46,10 +48,22 @@ async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
     let wire::ListHostsResponse { hosts, invitations, .. } = fetch(session).await?;
     let drained = Box::pin(drains::drained(&session.client)).await;
     let members = cluster::members(session).await?.value;
+    let states = host_list::states(session).await;
+    let status = |host: &wire::Host| states.iter().find(|status| status.name == host.name);
+    let state = |host: &wire::Host| match status(host).map(wire::HostStatus::state).unwrap_or_default() {
+        State::Up => "up",
+        State::Degraded => "degraded",
+        State::Down => "down",
+        State::Off => "off",
+        _ if drained.contains_key(&host.name) => "drained",
+        _ => "unknown",
+    };
     if session.output.json {
         let host = |host: &wire::Host| {
             json!({
                 "name": host.name,
+                "state": state(host),
+                "silent": status(host).map_or("", |status| &status.silent),
                 "address": host.address,
                 "roles": host.roles,
                 "node_id": (host.node_id != 0).then_some(host.node_id),
@@ -78,20 +92,19 @@ async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
             limits
         };
         vec![
-            if drained.contains_key(&host.name) {
-                format!("{} (drained)", host.name)
-            } else {
-                host.name.clone()
-            },
+            host.name.clone(),
             host.address.clone(),
             roles,
             node,
             host.installed.join(","),
             limits,
-            time(host.joined_at_ms),
+            match status(host).filter(|status| status.state() == State::Degraded) {
+                Some(status) => format!("degraded: no contact with {}", status.silent),
+                None => state(host).to_owned(),
+            },
         ]
     };
-    let header = ["NAME", "ADDRESS", "ROLES", "NODE", "INSTALLED", "LIMITS", "JOINED"];
+    let header = ["NAME", "ADDRESS", "ROLES", "NODE", "INSTALLED", "LIMITS", "STATE"];
     let mut text = table(&header, hosts.iter().map(host).collect());
     if !drained.is_empty() {
         let row = |(name, drain): (String, HostDrain)| vec![name, time(drain.at_ms), drain.by, drain.why];

@@ -116,6 +116,7 @@ pub(crate) fn services(
     };
     add_column("COPIES", Availability::copies);
     add_column("RESTARTS", Availability::restarts);
+    add_column("HUNG", Availability::hangs);
     add_column("PROBLEM", Availability::problems);
     table(&header, rows)
 }

@@ -108,8 +108,7 @@ pub(crate) async fn run(
         None => Launch::first(own.clone()),
     };
     let (memory, flags) = (Memory::open(session, &launch), &launch.flags);
-    let is_installed = launch.variable("FLUX_INSTALLED").is_some_and(|value| value == "1");
-    let settings = flags.settings(&memory.stored.version, is_installed);
+    let settings = flags.settings(&memory.stored.version, launch.is_installed(), launch.replaces_hung());
     let (service, profile) = (&flags.instance.service, settings.profile.clone());
     let (follower, (version, assignment)) = if let Some(it) = &inheritance {
         let follower = session.client.supervise_as(service, name, profile, &it.follower, process.generation);

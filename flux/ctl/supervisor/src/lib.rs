@@ -52,7 +52,7 @@ pub use self::event_loop::readiness::UnitStatus;
 pub use self::process::family::take_over_process;
 pub use self::release::calls::make_internal;
 use self::settings::flags::HELP;
-pub use self::settings::flags::Run;
+pub use self::settings::flags::{REPLACE_HUNG_VARIABLE, Run};
 pub use self::settings::host_address::{
     ADDRESS_VARIABLE, Named, host_name, is_own, is_private, local_host, missing, named,
 };

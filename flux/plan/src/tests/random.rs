@@ -23,13 +23,20 @@ impl Machine {
                 }
                 Action::Start(start) => {
                     let clashes = |other: &Start| match other.release == start.release {
-                        true => other.slot == start.slot,
+                        true if other.slot != start.slot => false,
+                        true if plan.profile().stop_first => true,
+                        true => {
+                            start.role != Role::Substitute
+                                && !plan.copies.iter().any(|copy| copy.id == other.id && copy.is_dismissed)
+                        }
                         false => plan.profile().stop_first,
                     };
                     assert!(!self.copies.values().any(|it| clashes(&it.0)), "seed {seed}: {start:?}");
                     self.copies.insert(start.id, (start, false));
                 }
-                Action::Stop { id, .. } => self.copies.get_mut(&id).unwrap().1 = true,
+                Action::Stop { id, .. } | Action::Dismiss { id, .. } => {
+                    self.copies.get_mut(&id).unwrap().1 = true
+                }
                 Action::Resume(id) => self.copies.get_mut(&id).unwrap().1 = false,
                 Action::Release(id) => {
                     assert!(self.copies[&id].1, "seed {seed}: a copy that serves is released")
@@ -79,6 +86,7 @@ fn change(assignment: &mut Assignment, rng: &mut Rng) {
     let (version, is_set) = (format!("v{}", rng.u8(1..4)), rng.u8(..3) == 0);
     let kind = rng.choice([BeforeDeploy, Prepare, Restart, Refresh, RefreshFirst, Load]).unwrap();
     let orders = assignment.orders.get_or_insert_default();
+    orders.stalled = vec!["copy".to_owned()];
     match rng.u8(..13) {
         0 => assignment.version = version,
         1 => assignment.candidate = rng.bool().then_some(version),
@@ -104,6 +112,8 @@ fn host_runs_only_the_recorded_version_once_the_failures_end() {
         let settings = Settings {
             profile: Profile { copies, stop_first, before_deploy, ..Profile::default() },
             restarts: true,
+            has_fixed_port: false,
+            hang_policy: Some(HangPolicy { after: Duration::from_secs(1), is_explicit: true }),
         };
         let mut plan = HostPlan::new(settings.clone(), if rng.bool() { "v1" } else { "" });
         let (mut machine, mut assignment) = (Machine::default(), Assignment::default());
@@ -120,6 +130,11 @@ fn host_runs_only_the_recorded_version_once_the_failures_end() {
                     let version = plan.version().to_owned();
                     plan.reload(settings.clone(), &version);
                     machine.reloads += 1;
+                }
+                19 => {
+                    if let Some(&id) = rng.choice(machine.copies.keys()) {
+                        plan.checked(id, hangs::health("copy", rng.bool().then_some(now)));
+                    }
                 }
                 draw => machine.step(&mut plan, now, &mut rng, draw < 8),
             }

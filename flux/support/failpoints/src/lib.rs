@@ -126,6 +126,8 @@ bugs! {
     PostStreamEnded = "post-stream-ended",
     /// A deploy takes any request to the new version for proof that this version is too slow.
     GoodReleaseRejected = "good-release-rejected",
+    /// The leader takes a copy that still completes requests for a hung one.
+    BusyCopyReplaced = "busy-copy-replaced",
     /// A placement counts none of its copies as ready, so `doctor` reports healthy hosts.
     ReadyCopiesNotCounted = "ready-copies-not-counted",
     /// A copy does not inherit the status that an operator has given its predecessor.

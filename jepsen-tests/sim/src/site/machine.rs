@@ -11,11 +11,11 @@ use flux_session::{CliError, Session};
 use flux_supervisor::embedded::{Machine, Page, Prober, Program, Purpose, Reservation, Startable, Stopped};
 use futures_util::future::{LocalBoxFuture, ready};
 use http::{HeaderMap, StatusCode};
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::rules;
-use super::truth::{Replica, Site, Unit};
+use super::truth::{Condition, Listener, Replica, Site, Unit};
+use super::{hangs, rules};
 
 #[derive(Clone)]
 pub struct SimMachine {
@@ -41,6 +41,7 @@ impl SimMachine {
             address: instance.map(|instance| self.address(instance.port)).unwrap_or_default(),
             version: what.version().to_owned(),
             listens_at: now + site.millis(if site.one_in(5) { 1_000..6_000 } else { 20..500 }),
+            condition: self.unit.service.condition.clone(),
             is_established: false.into(),
             resets: self.unit.slots[slot as usize].resets.get(),
             has_own_order: false.into(),
@@ -50,7 +51,8 @@ impl SimMachine {
         });
         site.note(self.unit.party, &format!("{} has slot {slot} and version {}", copy.id, copy.version));
         rules::check_start(site, &copy);
-        site.listeners.lock().expect("mutex poisoned").insert(copy.address.clone(), copy.listens_at);
+        let listener = Listener { since: copy.listens_at, is_hung: copy.condition.get() == Condition::Hung };
+        site.listeners.lock().expect("mutex poisoned").insert(copy.address.clone(), listener);
         site.copies.borrow_mut().push(copy.clone());
         if copy.version.starts_with("crash") {
             site.end(&copy);
@@ -60,8 +62,11 @@ impl SimMachine {
 
     async fn connect(&self, probe: &Probe) -> Result<(), Failure> {
         sleep(self.site.millis(1..20)).await;
-        let found = self.site.listener_at(&self.address(probe.port.number));
-        found.map(drop).ok_or_else(|| Failure::Connect(io::ErrorKind::ConnectionRefused.into()))
+        let refused = || Failure::Connect(io::ErrorKind::ConnectionRefused.into());
+        let copy = self.site.listener_at(&self.address(probe.port.number)).ok_or_else(refused)?;
+        let response = hangs::wait_while(&copy, &[Condition::Busy, Condition::Hung]);
+        timeout(probe.timeout, response).await.map_err(|_| Failure::Timeout(probe.timeout))?;
+        if copy.listens() { Ok(()) } else { Err(refused()) }
     }
 }
 

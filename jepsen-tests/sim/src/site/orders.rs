@@ -67,9 +67,6 @@ pub async fn order(site: &Site, copy: &Replica, status: Status) {
     let slot = copy.place();
     let before = slot.order.get();
     let wanted = if status == Status::Up { Order::Up } else { Order::Out(status) };
-    if status != Status::Up {
-        site.forced_at.set(Some(Instant::now()));
-    }
     if wanted != before {
         slot.order.set(Order::Unknown);
         slot.serves.take();
@@ -78,6 +75,7 @@ pub async fn order(site: &Site, copy: &Replica, status: Status) {
     // An order on a copy that is on trial or on standby binds only that copy.
     let binds_slot = || {
         copy.is_established.get()
+            && namesake_on_trial(site, copy).is_none()
             && copy.version == *copy.unit.service.version.borrow()
             && !copy.unit.service.release.borrow().is_some_and(|release| release.has_standby)
     };
@@ -88,6 +86,7 @@ pub async fn order(site: &Site, copy: &Replica, status: Status) {
         .any(|other| other.slot == copy.slot && other.has_own_order.get() && !other.is_established.get());
     let code = ctl(site, &format!("{verb} {}", copy.id)).await;
     copy.has_own_order.update(|had| had || !bound_slot);
+    namesake_on_trial(site, copy).inspect(|namesake| namesake.has_own_order.set(true));
     if slot.resets.get() != copy.resets {
         return;
     }
@@ -98,6 +97,12 @@ pub async fn order(site: &Site, copy: &Replica, status: Status) {
     } else if code == NOT_FOUND && !verb.contains("--wait") {
         slot.order.set(before);
     }
+}
+
+/// Returns the copy that an order reaches instead of `copy`, because a release that stops first has reused the port.
+fn namesake_on_trial(site: &Site, copy: &Replica) -> Option<Rc<Replica>> {
+    copy.unit.service.release.borrow().as_ref()?;
+    site.copies_of(&copy.unit).into_iter().find(|other| other.id == copy.id && !other.is_established.get())
 }
 
 /// Drains one host at a time and resumes it, until the calm.
@@ -114,9 +119,6 @@ pub async fn drain_hosts(site: Rc<Site>) {
         set(Order::Unknown);
         site.count("orders");
         let force = site.pick(&["", " --force"]);
-        if !force.is_empty() {
-            site.forced_at.set(Some(began));
-        }
         if ctl(&site, &format!("hosts drain {address} --deadline 40s{force}")).await == 0 {
             site.count("hosts drained");
             set(Order::Out(Status::Maintenance));

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::links::{LinkFault, Party};
 use super::truth::{Disturbance, Order, Signals, Site};
-use super::{operator, orders, proxy, rules, unit};
+use super::{hangs, operator, orders, proxy, rules, unit};
 use crate::world::{RunOptions, World};
 
 /// How long commands and faults begin.
@@ -75,6 +75,10 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     if site.one_in(3) {
         actors.spawn_local(break_links_of_balancers(site.clone()));
     }
+    let has_passing_hangs = site.one_in(6);
+    if has_passing_hangs {
+        actors.spawn_local(hangs::come_and_go(site.clone()));
+    }
     let end = Instant::now() + BUSY_TIME;
     if site.one_in(3) {
         break_registry(&mut world, &site, end).await;
@@ -92,6 +96,12 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     }
     finish(&mut world, orders).await;
     settle(&mut world, &site).await;
+    if !has_passing_hangs && site.one_in(8) && !world.has_failed() {
+        let mut hang = JoinSet::new();
+        hang.spawn_local(hangs::judge_one(site.clone()));
+        finish(&mut world, hang).await;
+        settle(&mut world, &site).await;
+    }
     Report {
         violations: site.checker.violations(),
         hash: world.trace.hash(),

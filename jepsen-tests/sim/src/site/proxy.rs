@@ -20,11 +20,15 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::links::Party;
-use super::rules;
-use super::truth::{Order, Proxy, Service, Signals, Site};
+use super::truth::{Condition, Listener, Order, Proxy, Service, Signals, Site};
+use super::{hangs, rules};
 
 /// The settings of `registryctl init` that affect picks.
 const SETTINGS: &str = "registryRoutes: true\nstrategy: adaptive\nkeepExpired: 1h\n";
+
+/// How long a request and a probe wait for a hung copy. The former and the slowest response fit into the deadline of a drain.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub async fn run(site: Rc<Site>, proxy: Rc<Proxy>, token: String) {
     let name = format!("lb-{}", proxy.party.0);
@@ -111,6 +115,9 @@ async fn attempt(site: Rc<Site>, party: Party, address: Arc<str>) -> Attempt {
         copy.place().serves.borrow_mut().insert(party);
     }
     let _open = copy.requests[&party].clone();
+    if timeout(RESPONSE_TIMEOUT, hangs::wait_while(&copy, &[Condition::Hung])).await.is_err() {
+        return Attempt::TimedOut;
+    }
     let duration = site.millis(if site.one_in(25) { 500..5_000 } else { 1..100 });
     match copy.exited.run_until_cancelled(sleep(duration)).await {
         None => Attempt::Broke,
@@ -120,7 +127,7 @@ async fn attempt(site: Rc<Site>, party: Party, address: Arc<str>) -> Attempt {
 }
 
 struct SimProbes {
-    listeners: Arc<Mutex<BTreeMap<String, Instant>>>,
+    listeners: Arc<Mutex<BTreeMap<String, Listener>>>,
     idle: IdleConnections,
 }
 
@@ -128,9 +135,15 @@ impl Probes for SimProbes {
     fn send<'a>(&'a self, order: &'a ProbeOrder) -> BoxFuture<'a, ProbeResult> {
         Box::pin(async {
             sleep(Duration::from_millis(2)).await;
-            match self.listeners.lock().expect("mutex poisoned").get(&*order.endpoint.authority) {
-                Some(since) if *since <= Instant::now() => ProbeResult::Healthy,
-                _ => ProbeResult::Refused,
+            let listener =
+                self.listeners.lock().expect("mutex poisoned").get(&*order.endpoint.authority).copied();
+            match listener.filter(|listener| listener.since <= Instant::now()) {
+                Some(listener) if listener.is_hung => {
+                    sleep(PROBE_TIMEOUT).await;
+                    ProbeResult::Unhealthy("timed out".to_owned())
+                }
+                Some(_) => ProbeResult::Healthy,
+                None => ProbeResult::Refused,
             }
         })
     }

@@ -21,8 +21,8 @@ const LOST_TIME: Duration = Duration::from_secs(16);
 /// How long a balancer under load takes to notice a crash, and the leader to begin a hold.
 const REACTION_TIME: Duration = Duration::from_secs(1);
 
-/// The longest that a program of the simulation takes to become healthy.
-const START_TIME: Duration = Duration::from_secs(7);
+/// A supervisor waits up to 5 s for the registry's version, and a program of the simulation is healthy within 7 s.
+const START_TIME: Duration = Duration::from_secs(12);
 
 /// Alone: copies that must not overlap do not run at once on a host. Migrated: no copy starts before its migration.
 pub fn check_start(site: &Site, new: &Replica) {
@@ -169,9 +169,7 @@ fn may_stop_first(service: &Service) -> bool {
 pub fn check_refusal(site: &Site, proxy: &Proxy, service: &Rc<Service>, status: StatusCode, began: Instant) {
     for unit in site.units.iter().filter(|unit| Rc::ptr_eq(&unit.service, service) && !unit.is_stopping()) {
         // A fault can make a replacement that stops first outlast its hold.
-        // The hold also begins too late if the operator forces the remaining copies out during such a replacement.
-        let is_forced = site.forced_at.get().is_some_and(|at| began < at + REACTION_TIME);
-        let may_have_gap = may_stop_first(service) && (is_forced || !site.is_undisturbed(began - DEADLINE));
+        let may_have_gap = may_stop_first(service) && !site.is_undisturbed(began - DEADLINE);
         if !may_have_gap
             && !may_be_dropped(site, proxy, unit, began)
             && unit.slots.iter().any(|slot| slot.serves.borrow().contains(&proxy.party))
@@ -336,9 +334,10 @@ pub fn unrest(site: &Site) -> Option<String> {
             }
         }
     }
-    let holding = site
-        .proxies
-        .iter()
-        .find(|proxy| proxy.serving().is_none_or(|balancer| !balancer.table().pauses.is_empty()));
+    let holding = site.proxies.iter().find(|proxy| {
+        proxy
+            .serving()
+            .is_none_or(|balancer| !balancer.table().pauses.is_empty() || !balancer.table().gaps.is_empty())
+    });
     holding.map(|proxy| format!("Settled: lb-{} is closed or holds requests", proxy.party.0))
 }

@@ -36,14 +36,18 @@ pub struct Site {
     pub proxies: Vec<Rc<Proxy>>,
     /// The copies that have not exited, oldest first.
     pub copies: RefCell<Vec<Rc<Replica>>>,
-    /// When the copy at each `host:port` begins to listen. The balancers' probes must be `Send`, so they get only this.
-    pub listeners: Arc<Mutex<BTreeMap<String, Instant>>>,
+    /// The copy at each `host:port`. The balancers' probes must be `Send`, so they get only this.
+    pub listeners: Arc<Mutex<BTreeMap<String, Listener>>>,
     pub registry_faults: Disturbance,
-    /// When the operator has last begun to take copies out without a check of what remains.
-    pub forced_at: Cell<Option<Instant>>,
     /// Cancelled when no further faults and commands begin.
     pub calm: CancellationToken,
     pub counts: RefCell<BTreeMap<String, u64>>,
+}
+
+#[derive(Clone, Copy)]
+pub struct Listener {
+    pub since: Instant,
+    pub is_hung: bool,
 }
 
 /// A service with the flags of its supervisors.
@@ -64,6 +68,8 @@ pub struct Service {
     pub migrations: RefCell<BTreeMap<String, bool>>,
     /// When a copy has last ended without a stop signal.
     pub crashed_at: Cell<Option<Instant>>,
+    /// The condition in which its copies start.
+    pub condition: Cell<Condition>,
 }
 
 #[derive(Clone, Copy)]
@@ -119,6 +125,17 @@ pub enum Order {
     Unknown,
 }
 
+/// To whom a copy that listens responds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Condition {
+    #[default]
+    Sound,
+    /// To the balancers, but not to its supervisor.
+    Busy,
+    /// To no one.
+    Hung,
+}
+
 /// A copy of a service.
 pub struct Replica {
     pub unit: Rc<Unit>,
@@ -129,6 +146,7 @@ pub struct Replica {
     pub address: String,
     pub version: String,
     pub listens_at: Instant,
+    pub condition: Cell<Condition>,
     /// Whether it has been the only copy of its slot outside a release, so that it is not on trial.
     pub is_established: Cell<bool>,
     /// Whether it may have an order that binds only itself, and that passes to its slot with its promotion.
@@ -225,7 +243,6 @@ impl Site {
             copies: RefCell::default(),
             listeners: Arc::default(),
             registry_faults: Disturbance::default(),
-            forced_at: Cell::default(),
             calm: CancellationToken::new(),
             counts: RefCell::default(),
         })

@@ -20,6 +20,7 @@ pub async fn run(site: Rc<Site>, unit: Rc<Unit>, token: String) {
     );
     for (is_given, flag) in [
         (is_worker, " --port none"),
+        (!is_worker, " --replace-hung 10s"),
         (stops_first, " --stop-first"),
         (has_migration, " --before-deploy migrate"),
     ] {

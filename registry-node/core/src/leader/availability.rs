@@ -1,13 +1,17 @@
-//! What the leader knows about missing copies and routes without an instance.
+//! What the leader knows about hosts, missing copies and routes without an instance.
 
 use std::collections::BTreeSet;
 
 use flux_records::Placement;
 use registry_catalog::ServiceName;
-use registry_deploys::barriers::{Shortage, UnservedRoutes, placement_shortages};
+use registry_deploys::{
+    barriers::{Shortage, UnservedRoutes, placement_shortages},
+    host_states::{ExpectedHost, Hearing, HostReport},
+};
+use tokio::time::Instant;
 
-use super::{Coordinator, Inner};
-use crate::consensus::Error;
+use super::{Coordinator, Inner, Term};
+use crate::{access, consensus::Error};
 
 /// The maximum number of entries in a list of unserved routes or of losses.
 const LISTED_MAX: usize = 5_000;
@@ -34,6 +38,17 @@ impl Inner {
 }
 
 impl Coordinator {
+    /// Describes `hosts` if this node is the leader, without asking a quorum.
+    pub fn own_host_states(&self, hosts: &[ExpectedHost]) -> Option<Vec<HostReport>> {
+        let nodes = &self.0.consensus.silences();
+        let found =
+            self.0.look(self.0.consensus.confirmed_term()?, |Term { tracker, engine, .. }, catalog| {
+                let now = Instant::now().into_std();
+                Hearing { catalog, tracker, engine, nodes, now, now_ms: access::now_ms() }.describe(hosts)
+            });
+        found.ok()
+    }
+
     /// Describes all placements and routed services if this node is the leader, without asking a quorum.
     pub fn own_availability(&self) -> Option<(Vec<Placement>, Vec<UnservedRoutes>)> {
         let found = self.0.look(self.0.consensus.confirmed_term()?, |term, catalog| {

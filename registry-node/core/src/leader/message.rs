@@ -12,6 +12,7 @@ use registry_deploys::{
         TableVerdict, UnservedRoutes, Verdict,
     },
     engine::{Assignment, Deploy, FollowerReport, Placement, Progress, Request, RunningCommand},
+    host_states::{ExpectedHost, HostReport},
     traffic::{TrafficFilter, TrafficList},
 };
 use serde::{Deserialize, Serialize};
@@ -79,6 +80,8 @@ pub enum Call {
     Losses { service: Option<ServiceName>, hosts: BTreeSet<String> },
     /// Like [`Call::Drain`], from the instance's owner. Needs feature level 10.
     Retire { id: InstanceId, reg_rev: Option<u64>, force: bool, cause: Cause, hold: Duration },
+    /// Returns [`Response::HostStates`]. Needs feature level 10.
+    HostStates(Vec<ExpectedHost>),
 }
 
 /// A call to the leader's relay. A page is an encoded `LogPage`, which the leader does not read.
@@ -184,6 +187,7 @@ pub enum Response {
         found: bool,
     },
     Losses(Vec<Shortage>),
+    HostStates(Vec<HostReport>),
 }
 
 /// A member's report of its own state. The fields are those of [`NodeStatus`].

@@ -113,6 +113,23 @@ impl Inner {
         }
     }
 
+    /// Stores the changed results of a supervisor's health checks. After a failure, its next report proposes them again.
+    async fn store_health(&self, term: u64, service: &ServiceName, report: &FollowerReport) {
+        for (command, why) in self.watchable.read(|catalog| report.health_updates(catalog, service, term)) {
+            if self.consensus.propose_here(Proposal::new(command, registry_cause(&why).now())).await.is_ok()
+                && let Some(audit) = self.audit.get()
+            {
+                let line = || {
+                    json!({
+                        "operation": "set_health", "identity": report.owner, "service": service.as_str(),
+                        "host": report.host, "why": why,
+                    })
+                };
+                audit.change(line).finish_as("ok");
+            }
+        }
+    }
+
     async fn write(
         &self,
         table: Table,
@@ -237,6 +254,7 @@ impl Inner {
                 if report.leaving { "its supervisor was stopped" } else { "its supervisor has reported" };
             self.write_placement(write, &report.owner, why).await;
         }
+        Box::pin(self.store_health(term, service, report)).await;
         let until = if holds { began + heard.hold } else { began };
         loop {
             let (own, table) = self.watchable.read(|catalog| {
@@ -253,7 +271,13 @@ impl Inner {
             self.watchable.wait_for_table_after(Table::Deploys, table, until).await;
         }
         let assignment = self.look(term, |term, catalog| {
-            term.engine.assignment((catalog, &term.tracker), service, &report.id, Instant::now().into_std())
+            let now = Instant::now().into_std();
+            let mut assignment =
+                term.engine.assignment((catalog, &term.tracker), service, &report.id, now)?;
+            if let Some(orders) = &mut assignment.orders {
+                report.add_activity(orders, (catalog, &term.traffic), service, now);
+            }
+            Some(assignment)
         })?;
         // The call has taken so long that the follower is forgotten. It is sent again.
         assignment.map(|it| RolloutResponse::Assignment(Box::new(it))).ok_or(Error::NoLeader)

@@ -30,10 +30,16 @@ pub fn gather(placements: &[Placement], routed: &[UnservedRoutes]) -> Gauges {
         "Routes whose requests no instance can take; only on the leader",
         &["service"],
     );
+    let hung = gauges(
+        "registry_placement_hung_copies",
+        "Hung copies that the host has replaced in the last 24 hours; only on the leader",
+        &["service", "host"],
+    );
     for placement in placements.iter().filter(|placement| !placement.unreported) {
         let labels = [placement.service.as_str(), placement.host.as_str()];
         failing.with_label_values(&labels).set((!placement.problem.is_empty()).into());
         ready.with_label_values(&labels).set(placement.ready.into());
+        hung.with_label_values(&labels).set(placement.hung_copies.into());
     }
     for routes in routed {
         unserved.with_label_values(&[routes.service.as_str()]).set(routes.count.into());

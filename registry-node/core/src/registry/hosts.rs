@@ -9,6 +9,7 @@
 //! | `nodes` | Which hosts count as nodes, and which are lost |
 //! | `backups` | The key and the results of the hosts' backups |
 //! | `drains` | The instances and the leadership of drained hosts |
+//! | `states` | Which servers a host should run, and whether it does |
 //! | `removal` | Removing a host |
 //! | `keeper` | The leader's task that adds and promotes the nodes of new hosts |
 //!
@@ -24,6 +25,7 @@ mod narrowing;
 mod nodes;
 mod removal;
 mod rows;
+mod states;
 #[cfg(test)]
 mod tests;
 mod tokens;
@@ -60,7 +62,7 @@ impl Registry {
         let now_ms = access::now_ms();
         core.read_fresh(|catalog| {
             let (mut list, mut installed) = (pb::ListHostsResponse::default(), tokens::installed(catalog));
-            for row in rows::all::<HostRow>(catalog, HOST) {
+            for row in states::listed(catalog) {
                 let services = installed.remove(&*tokens::host_token_name(&row)).unwrap_or_default();
                 let mut host = row.host;
                 host.installed = services.into_iter().collect();
@@ -80,15 +82,25 @@ impl Registry {
         .await
     }
 
-    /// Lists where the hosts are and what they run.
-    pub async fn brief_hosts(&self) -> Result<Answer<pb::ListHostsResponse>, Error> {
+    /// Returns the state of each host, in name order.
+    pub async fn host_states(&self) -> Result<Vec<pb::HostStatus>, Error> {
+        self.authorize_brief_list().await?.host_states().await
+    }
+
+    async fn authorize_brief_list(&self) -> Result<&Core, Error> {
         let core = self.authorize("list_hosts", Need::Authenticated)?;
         if !self.identity().allows_all(Role::Read) && self.calling_host(core).await.is_err() {
             self.require("list_hosts", Need::OneOf(&[Role::Read], None))?;
         }
+        Ok(core)
+    }
+
+    /// Lists where the hosts are and what they run.
+    pub async fn brief_hosts(&self) -> Result<Answer<pb::ListHostsResponse>, Error> {
+        let core = self.authorize_brief_list().await?;
         core.read_fresh(|catalog| {
             let (mut list, mut installed) = (pb::ListHostsResponse::default(), tokens::installed(catalog));
-            for row in rows::all::<HostRow>(catalog, HOST) {
+            for row in states::listed(catalog) {
                 let mut host = pb::Host::default();
                 host.installed.extend(installed.remove(&*tokens::host_token_name(&row)).unwrap_or_default());
                 let pb::Host { name, address, roles, services, .. } = row.host;

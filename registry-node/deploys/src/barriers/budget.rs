@@ -195,7 +195,7 @@ impl Tracker {
         self.entries.values().filter(move |entry| entry.state == State::Connected && entry.sends_to(service))
     }
 
-    /// Returns whether a connected participant has reported that the record is not in rotation.
+    /// Returns whether a connected participant or the supervisor has reported that the record does not serve.
     ///
     /// A participant that has just connected may report that about every instance until it has caught up. Its old
     /// revision therefore does not count, and its obstacle counts only if all others agree. Otherwise the start of one
@@ -212,7 +212,9 @@ impl Tracker {
             }
             (any, all) = (true, all && !behind && obstacle.is_some());
         }
-        any && all
+        let fails_own_check = record.spec.own_failure().is_some()
+            && matches!(self.readiness(record), super::Readiness::Unhealthy(_));
+        (any && all) || fails_own_check
     }
 
     fn ready_set(&mut self, catalog: &Catalog, service: &ServiceName, now: Instant) -> &ReadySet {

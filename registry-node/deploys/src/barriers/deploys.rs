@@ -15,7 +15,7 @@ pub enum Readiness {
     Ready,
     /// The participants have not caught up, disagree, or keep it out of rotation although it passes its health check.
     Unsure(String),
-    /// It fails its health check at every participant that has checked it.
+    /// It fails its health check at every participant that has checked it, or else at its supervisor.
     Unhealthy(String),
 }
 
@@ -57,6 +57,10 @@ impl Tracker {
                 None => in_rotation |= entry.is_balancer() && selection != Some(Selection::None),
             }
         }
+        // A balancer trusts its own check, so the supervisor's counts only where none has an opinion.
+        if let Some(why) = spec.own_failure().filter(|_| !fails_check && !in_rotation) {
+            return Readiness::Unhealthy(why.to_owned());
+        }
         match reason.map(str::to_owned) {
             None => Readiness::Ready,
             Some(reason) if fails_check && !in_rotation => Readiness::Unhealthy(reason),
@@ -80,10 +84,10 @@ impl Tracker {
             let selectors = entry.report.as_ref().and_then(|report| report.selectors.as_ref());
             entry.is_balancer() && selectors.is_none_or(|all| all.reaches(service.as_str()))
         };
-        let is_lost = |entry: &Entry| states.contains(&entry.state);
+        let is_lost = |entry: &Entry| states.contains(&entry.state) && !self.is_off(entry);
         // Every call of a supervisor comes here, and the states are cheaper to read than the routes.
         self.entries.values().find(|entry| is_lost(entry))?;
-        let balancers = self.entries.values().filter(has_route);
+        let balancers = self.entries.values().filter(has_route).filter(|entry| !self.is_off(entry));
         LostBalancers::among(balancers.map(|entry| (entry.participant.name.as_str(), is_lost(entry))))
     }
 

@@ -5,11 +5,14 @@
 //! after a day.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
-use flux_records::{drain::HostDrain, participant::directory};
+use flux_records::{
+    drain::{HostDrain, KEY_PREFIX},
+    participant::directory,
+};
 use registry_catalog::{Catalog, Command, Moment, PARTICIPANTS_MAX, Phase, tables::Table};
 
 use super::{Entry, REMOVE_AFTER, State, Tracker, UNREACHABLE_AFTER};
@@ -30,16 +33,13 @@ pub struct AbsentBalancer {
     pub is_stopped: bool,
     /// When that was recorded. It knows no instance that has first registered later.
     pub since: Moment,
-    /// Whether it has stopped on a drained host, so that it is not missed.
+    /// Whether its host is drained, so that it is not missed.
     pub is_drained: bool,
 }
 
 /// Lists those balancers in id order.
 pub fn absent_balancers(catalog: &Catalog) -> Vec<AbsentBalancer> {
-    let is_drained = |host: &str| {
-        let row = catalog.table(Table::Pauses).get(&HostDrain::key(host));
-        row.is_some_and(|row| HostDrain::decode(&row.value).is_drained())
-    };
+    let drained = drained_hosts(catalog);
     let mut absent = Vec::new();
     for (id, participant) in catalog.roster().iter() {
         if let Some(presence) = &participant.presence
@@ -51,11 +51,17 @@ pub fn absent_balancers(catalog: &Catalog) -> Vec<AbsentBalancer> {
                 name: participant.name.clone(),
                 is_stopped,
                 since: presence.since,
-                is_drained: is_stopped && is_drained(&participant.name),
+                is_drained: drained.contains(&participant.name),
             });
         }
     }
     absent
+}
+
+pub(super) fn drained_hosts(catalog: &Catalog) -> BTreeSet<String> {
+    let rows = catalog.table(Table::Pauses).with_prefix(KEY_PREFIX);
+    let drained = rows.filter(|(_, row)| HostDrain::decode(&row.value).is_drained());
+    drained.filter_map(|(key, _)| HostDrain::host_of(key)).map(str::to_owned).collect()
 }
 
 pub(super) fn stopped_names(catalog: &Catalog) -> Vec<String> {
@@ -64,6 +70,17 @@ pub(super) fn stopped_names(catalog: &Catalog) -> Vec<String> {
 }
 
 impl Tracker {
+    /// Returns whether `entry` is the lost balancer of a drained host. The drain declares that such a host is off.
+    pub(super) fn is_off(&self, entry: &Entry) -> bool {
+        entry.state == State::Lost && self.drained.contains(&entry.participant.name)
+    }
+
+    /// Returns the names of the balancers that have reported to this leader within `period`.
+    pub(crate) fn heard_balancers(&self, period: Duration, now: Instant) -> BTreeSet<&str> {
+        let is_heard = |entry: &&Entry| entry.is_balancer() && entry.seen > 0 && entry.silence(now) < period;
+        self.entries.values().filter(is_heard).map(|entry| entry.participant.name.as_str()).collect()
+    }
+
     /// Names the stopped balancers, which a barrier passes over. One may have started again without reaching the registry.
     pub(super) fn stopped_warnings(&self) -> impl Iterator<Item = String> {
         self.stopped.iter().map(|name| {

@@ -175,7 +175,7 @@ impl<'a> Fleet<'a> {
             Need::Service => true,
             // A route that was unserved anyway starts no pause. Once the old copy has stopped, its routes look like that.
             Need::Route | Need::TagRoute => it.is_loss || is_paused,
-            Need::MinReady | Need::HeldRequests => false,
+            Need::MinReady | Need::HeldRequests | Need::Jobs => false,
         })
     }
 

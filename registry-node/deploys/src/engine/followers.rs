@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 pub use flux_records::FOLLOWER_KEY;
 /// A follower has vanished after this much silence. It calls at least every two seconds, and fails over within four.
-pub(super) const VANISHED_AFTER: Duration = Duration::from_secs(8);
+pub const VANISHED_AFTER: Duration = Duration::from_secs(8);
 /// How long a pause outlasts the silence of the follower that has asked for it. No request is held for longer.
 const PAUSE_KEPT_FOR: Duration = Duration::from_secs(120);
 /// A failure counts once its follower is heard this much later. A host that dies fails requests too, but stays silent.

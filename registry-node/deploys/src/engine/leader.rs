@@ -15,7 +15,7 @@ use registry_catalog::{
 use super::{
     assignment::assign,
     fleet::Fleet,
-    followers::{Follower, FollowerReport, Followers},
+    followers::{Follower, FollowerReport, Followers, VANISHED_AFTER},
     hosts::{expect_followers, survey},
     placements::{self, Silences},
     queue::Queues,
@@ -208,6 +208,23 @@ impl Engine {
         let services = services.into_iter().filter(move |service| service.as_str() >= after.0);
         let all = services.flat_map(move |service| placements::describe(self.fleet(state, &service)));
         all.filter(move |it| (it.service.as_str(), it.host.as_str()) > after)
+    }
+
+    /// Returns the service and the host of each supervisor that reports.
+    pub(crate) fn heard_supervisors(&self) -> BTreeSet<(&str, &str)> {
+        let mut heard = BTreeSet::new();
+        for (service, followers) in &self.followers {
+            let present = followers
+                .values()
+                .filter(|follower| follower.report.seq > 0 && !follower.is_absent(self.clock));
+            heard.extend(present.map(|follower| (service.as_str(), follower.report.host.as_str())));
+        }
+        heard
+    }
+
+    /// Returns whether this leader is so new that a program which runs may not have reported yet.
+    pub(crate) fn is_new(&self) -> bool {
+        self.clock < VANISHED_AFTER
     }
 
     /// Returns the writes that end the placements that have been silent for too long, as of the last tick.

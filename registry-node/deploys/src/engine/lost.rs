@@ -1,6 +1,8 @@
 //! What a deploy does about the traffic that the registry no longer controls: that of lost balancers, and that to expired
 //! instances.
 
+use std::collections::BTreeMap;
+
 use failpoints::Bug;
 use flux_records::follow::CopyState;
 use registry_catalog::{LEVEL_8, deploys::DeployOutcome};
@@ -10,6 +12,9 @@ use super::{
     record::{Deploy, DeployKind},
 };
 use crate::barriers::{State, absent_balancers};
+
+/// The most hosts that a note names.
+const NAMED_MAX: usize = 4;
 
 impl Deploy {
     /// Returns whether it goes ahead whatever balancers are lost. A rollback always does.
@@ -59,14 +64,23 @@ impl Fleet<'_> {
                 ));
             }
         }
+        // One note stands for all hosts, because a deploy has room for only a few.
+        let mut keepers = BTreeMap::<String, Vec<&str>>::new();
         for follower in self.present() {
-            for kept in follower.report.copies.iter().filter(|it| it.state == CopyState::Kept) {
-                deploy.note(format!(
-                    "{} keeps {}, until the drain is confirmed or `registryctl balancers remove` is run",
-                    follower.report.host,
-                    kept.describe_kept()
-                ));
+            for kept in follower.report.copies.iter().filter(|copy| copy.state == CopyState::Kept) {
+                keepers.entry(kept.describe_kept()).or_default().push(&follower.report.host);
             }
+        }
+        for (kept, mut hosts) in keepers {
+            hosts.sort_unstable();
+            let subject = match hosts.len() {
+                1 => format!("{} keeps", hosts[0]),
+                2..=NAMED_MAX => format!("each of {} keeps", hosts.join(", ")),
+                count => format!("each of {count} hosts keeps"),
+            };
+            deploy.note(format!(
+                "{subject} {kept}, until the drain is confirmed or `registryctl balancers remove` is run"
+            ));
         }
         let is_restarted =
             deploy.kind != DeployKind::Version && deploy.outcome == Some(DeployOutcome::Promoted);

@@ -149,6 +149,7 @@ impl PlacedHost<'_> {
             let has_left = || fleet.followers.values().any(|it| it.report.host == name && it.report.leaving);
             if fleet.now >= VANISHED_AFTER || has_left() {
                 placement.problem = "its supervisor is stopped or unreachable".to_owned();
+                placement.off = fleet.catalog.is_drained_address(name);
             } else {
                 placement.unreported = true;
             }
@@ -161,6 +162,8 @@ impl PlacedHost<'_> {
             clip(Vec::from_iter(copies(CopyState::Kept).map(CopyReport::describe_kept)).join("; "));
         placement.restarts =
             self.supervisors.iter().map(|it| it.report.state.restarts).fold(0, u32::saturating_add);
+        let hung_copies = self.supervisors.iter().map(|supervisor| supervisor.report.state.hung_copies);
+        placement.hung_copies = hung_copies.fold(0, u32::saturating_add);
         placement.digests = self.supervisors.iter().find_map(|it| it.report.state.digests);
         placement.blocks_deploys = versions.orders.assigned.as_ref().is_some_and(|it| {
             let is_running = versions.running.is_some() || versions.orders.is_renewing;

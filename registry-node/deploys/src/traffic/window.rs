@@ -46,6 +46,11 @@ impl Window {
         self.current(now).fold(Tally::default(), |sum, counts| sum + counts.total())
     }
 
+    pub fn has_success(&self, now: u32, period: Duration) -> bool {
+        let recent = self.0.iter().filter(|(step, _)| *step >= first_step(now, period));
+        recent.map(|(_, counts)| counts.total()).any(|total| total.attempts > total.failures)
+    }
+
     pub fn sum(&self, now: u32) -> Counts {
         let mut sum = Counts::default();
         self.current(now).for_each(|counts| sum.merge(counts));

@@ -142,8 +142,8 @@ impl Listing {
                 }
                 json(&services)
             }
-            Endpoint::CatalogService(_) => self.array(instances.map(|one| CatalogEntry::of(one, datacenter))),
-            Endpoint::HealthService(_) => self.array(instances.map(|one| HealthEntry::of(one, datacenter))),
+            Endpoint::CatalogService(_) => self.choices(instances, |one| CatalogEntry::of(one, datacenter)),
+            Endpoint::HealthService(_) => self.choices(instances, |one| HealthEntry::of(one, datacenter)),
             Endpoint::Nodes => {
                 self.array(one_per_node(instances.chain(agent)).map(|one| Node::of(one, datacenter)))
             }
@@ -181,13 +181,22 @@ impl Listing {
             && self.node_meta.iter().all(has_pair)
     }
 
+    /// Encodes a list from which callers choose an instance.
+    fn choices<'a, T: Serialize>(
+        &self,
+        instances: impl Iterator<Item = Instance<'a>>,
+        view: impl Fn(Instance<'a>) -> T,
+    ) -> Vec<u8> {
+        let mut matching = Vec::from_iter(
+            instances.filter(|&one| self.filter.is_empty() || self.filter.matches(&view(one))),
+        );
+        crate::passing::prefer_passing(&mut matching, |instance| instance.spec());
+        json_array(matching.into_iter().map(view))
+    }
+
     /// Encodes the items that match the filter.
     fn array<T: Serialize>(&self, items: impl Iterator<Item = T>) -> Vec<u8> {
-        let mut body = Vec::new();
-        let matching = items.filter(|item| self.filter.matches(item));
-        serde::Serializer::collect_seq(&mut serde_json::Serializer::new(&mut body), matching)
-            .expect("the views have only string keys");
-        body
+        json_array(items.filter(|item| self.filter.matches(item)))
     }
 
     /// Encodes a node with its instances. An unknown node is `null`, as in Consul.
@@ -220,4 +229,11 @@ fn all_checks<'a>(
 
 fn json(value: &impl Serialize) -> Vec<u8> {
     serde_json::to_vec(value).expect("the views have only string keys")
+}
+
+fn json_array<T: Serialize>(items: impl Iterator<Item = T>) -> Vec<u8> {
+    let mut body = Vec::new();
+    serde::Serializer::collect_seq(&mut serde_json::Serializer::new(&mut body), items)
+        .expect("the views have only string keys");
+    body
 }

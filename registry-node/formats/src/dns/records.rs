@@ -84,17 +84,18 @@ impl Records {
     /// Returns the records of the instances that take requests and have `tag`, in the order of `instances`.
     pub fn of_service(zone: &Zone, instances: &[Arc<Record>], tag: Option<&str>) -> Records {
         let mut records = Records::default();
-        for record in instances {
-            let instance = Instance::of(record);
-            if instance.health() == Health::Critical || tag.is_some_and(|tag| !instance.has_tag(tag)) {
-                continue;
-            }
+        let mut selected = Vec::from_iter(instances.iter().map(|record| Instance::of(record)));
+        selected.retain(|instance| {
+            instance.health() != Health::Critical && tag.is_none_or(|tag| instance.has_tag(tag))
+        });
+        crate::passing::prefer_passing(&mut selected, |instance| instance.spec());
+        for instance in selected {
             let Some(host) = Host::of(instance) else { continue };
             let (target, target_address) = match &host {
                 Host::Address(address) => (zone.address_name(*address), Some(*address)),
                 Host::Name(name) => (name.0.to_vec(), None),
             };
-            let weight = weights::current(&record.spec).saturating_mul(WEIGHT_SCALE);
+            let weight = weights::current(instance.spec()).saturating_mul(WEIGHT_SCALE);
             let weight = u16::try_from(weight).unwrap_or(u16::MAX);
             let fields = [SRV_PRIORITY, weight, instance.port()].map(u16::to_be_bytes);
             records

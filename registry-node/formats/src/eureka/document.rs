@@ -1,6 +1,9 @@
 //! The responses to reads: an instance, an application, all applications, and their recent changes.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use registry_catalog::{Event, EventKind, Record};
 
@@ -10,6 +13,7 @@ use super::{
     status,
     writer::Writer,
 };
+use crate::passing::{is_failing, is_passing};
 
 /// A hash that no list has. A client that receives it fetches the whole list. It is not an error status, because the
 /// Python client would then keep its old list.
@@ -20,7 +24,8 @@ type Entry<'a> = (&'a Record, &'static str);
 
 /// Encodes the response to `GET apps`.
 pub fn applications(format: Format, revision: u64, records: &[Arc<Record>]) -> Vec<u8> {
-    list(format, revision, &hash(records), records.iter().map(added))
+    let (shown, _) = shown_and_hidden(records);
+    list(format, revision, &hash(&shown), shown.into_iter().map(added))
 }
 
 /// Encodes the response to `GET vips/NAME` or `GET svips/NAME`: those of `records` that have the name, in any case.
@@ -40,15 +45,27 @@ pub fn virtual_host(
 /// Encodes the response to `GET apps/delta`. `records` is the whole list after `changes`, which are `None` if the
 /// history does not reach back far enough.
 pub fn delta(format: Format, revision: u64, records: &[Arc<Record>], changes: Option<&[Event]>) -> Vec<u8> {
-    match changes {
-        Some(changes) => list(format, revision, &hash(records), changes.iter().map(changed)),
-        None => list(format, revision, HASH_OF_NO_LIST, std::iter::empty()),
-    }
+    let Some(changes) = changes else { return list(format, revision, HASH_OF_NO_LIST, std::iter::empty()) };
+    let (shown, hidden) = shown_and_hidden(records);
+    // A change of another instance can hide or reveal a failing copy, so every delta has those.
+    let others =
+        changes.iter().filter(|event| event.kind != EventKind::Put || !is_failing(&event.record.spec));
+    let revealed = shown.iter().copied().filter(|record| is_failing(&record.spec)).map(added);
+    let hidden = hidden.into_iter().map(|record| (record, "DELETED"));
+    list(format, revision, &hash(&shown), others.map(changed).chain(revealed).chain(hidden))
+}
+
+/// Separates the failing copies of the services that also have a passing instance.
+fn shown_and_hidden(records: &[Arc<Record>]) -> (Vec<&Record>, Vec<&Record>) {
+    let records = records.iter().map(Arc::as_ref);
+    let served =
+        BTreeSet::from_iter(records.clone().filter(|record| is_passing(&record.spec)).map(Record::service));
+    records.partition(|record| !is_failing(&record.spec) || !served.contains(record.service()))
 }
 
 /// Encodes the response to `GET apps/APP`.
 pub fn application(format: Format, name: &str, records: &[Arc<Record>]) -> Vec<u8> {
-    let entries = records.iter().map(added).collect();
+    let entries = shown_and_hidden(records).0.into_iter().map(added).collect();
     Writer::document(format, "application", |out| {
         write_application(out, (name.to_ascii_uppercase(), entries))
     })
@@ -76,7 +93,7 @@ fn write_application(out: &mut Writer, (name, entries): (String, Vec<Entry<'_>>)
     out.list("instance", entries, |out, (record, action)| write(out, record, action));
 }
 
-fn added(record: &Arc<Record>) -> Entry<'_> {
+fn added(record: &Record) -> Entry<'_> {
     (record, "ADDED")
 }
 
@@ -90,7 +107,7 @@ fn changed(event: &Event) -> Entry<'_> {
 }
 
 /// Returns the number of instances in each status, as in `DOWN_1_UP_4_`. Clients compare it with that of their copy.
-fn hash(records: &[Arc<Record>]) -> String {
+fn hash(records: &[&Record]) -> String {
     let mut counts = BTreeMap::<InstanceStatus, usize>::new();
     for record in records {
         *counts.entry(status::shown(&record.spec)).or_default() += 1;

@@ -32,6 +32,7 @@ pub async fn list_losses(
             Need::Route | Need::TagRoute => pb::loss::Need::Route,
             Need::MinReady => pb::loss::Need::MinReady,
             Need::HeldRequests => pb::loss::Need::HeldRequests,
+            Need::Jobs => pb::loss::Need::Jobs,
         });
         to.uncertain = from.is_uncertain;
         to.problem = from.problem;

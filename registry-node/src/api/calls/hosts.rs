@@ -20,7 +20,12 @@ pub async fn list_hosts(
     client: Client,
 ) -> Result<pb::ListHostsResponse, Error> {
     let registry = &client.registry;
-    Ok(with_header!(if request.brief { registry.brief_hosts().await? } else { registry.hosts().await? }))
+    let mut list =
+        with_header!(if request.brief { registry.brief_hosts().await? } else { registry.hosts().await? });
+    if request.states {
+        list.states = Box::pin(registry.host_states()).await?;
+    }
+    Ok(list)
 }
 
 pub async fn remove_host(

@@ -54,6 +54,8 @@ fn placement(from: Placement) -> pb::Placement {
     (to.version, to.copies, to.ready, to.problem) = (from.version, from.copies, from.ready, from.problem);
     to.unreported = from.unreported;
     to.runs_command = from.runs_command;
+    to.hung_copies = from.hung_copies;
+    to.off = from.off;
     if let Some(from) = from.digests {
         let to = to.digests.insert(pb::SetupDigests::default());
         (to.key, to.flags, to.variables) = (from.key, from.flags, from.variables);

@@ -69,7 +69,12 @@ pub async fn set_routes(
     response.skipped = answer.value.skipped;
     // The change has been made, so a failure here must not fail the call.
     if !clear_routes && let Ok(reports) = registry.reports(Some(Table::Routes), &other_sources).await {
-        response.warnings.extend(listing::warnings(&reports.value));
+        // At a boot, the supervisors may come before the balancer, whose settings are then unknown.
+        let awaits_balancer = !reports.value.iter().any(listing::is_present)
+            && Box::pin(registry.absent_balancers()).await.is_ok_and(|absent| !absent.value.is_empty());
+        if !awaits_balancer {
+            response.warnings.extend(listing::warnings(&reports.value));
+        }
         if answer.value.is_public && reports.value.iter().any(|report| !report.problems.is_empty()) {
             let warning = "the service also has routes in tags or in a balancer's file; a policy there does not \
                            protect its stored routes";

@@ -956,6 +956,7 @@ impl Request for wire::ListHostsRequest {
     fn rest(&self) -> RestRequest {
         RestRequest::new(&calls::HOSTS_LIST_HOSTS, &[])
             .query("brief", &self.brief)
+            .query("states", &self.states)
     }
     fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
         body.decode(|reply: &wire::ListHostsResponse| &reply.header)

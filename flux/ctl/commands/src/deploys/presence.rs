@@ -11,7 +11,7 @@ pub(super) enum Presence {
     Up,
     /// An instance is up, but no host reports a ready copy. The copy has crashed, or its host's report is late.
     Unconfirmed { cause: String },
-    /// The service has placements, or instances of that version, but no copy of it is up.
+    /// No copy of it is up, although the service has placements, instances of that version, or only instances that are out.
     Down { cause: String },
     /// Nothing is there to run it yet.
     NotInstalled,
@@ -30,6 +30,7 @@ pub(super) async fn read_presence(
     };
     let has_failed = |placement: &Placement| placement.ready == 0 && !placement.problem.is_empty();
     let mut instances = Box::pin(session.client.list(Some(service))).await.map_err(failed)?.value;
+    let is_all_out = !instances.is_empty() && instances.iter().all(|instance| instance.status != Status::Up);
     instances.retain(|instance| instance.version == version);
     let is_up = instances.iter().any(|instance| instance.status == Status::Up)
         || placements.iter().any(|placement| placement.worker && !has_failed(placement));
@@ -42,7 +43,7 @@ pub(super) async fn read_presence(
         Some(first) => {
             Presence::Down { cause: format!("{} has the status {}", first.id, first.status.as_str()) }
         }
-        None if placements.is_empty() => Presence::NotInstalled,
+        None if placements.is_empty() && !is_all_out => Presence::NotInstalled,
         None => Presence::Down { cause: "none is registered".to_owned() },
     })
 }

@@ -1,11 +1,13 @@
 //! The command `rollback`.
 
-use flux_client::{Code, DeployChange, DeployOutcome, DeployPhase};
+use flux_client::{Code, Deploy, DeployChange, DeployOutcome, DeployPhase};
 use flux_session::output::console::printable;
 use flux_session::{CliError, Session};
 
 use super::presence::{Presence, read_presence};
-use super::{ROLLED_BACK, RollBack, abort, accepted, conclude, detach, follow, latest, read, unchanged};
+use super::{
+    ROLLED_BACK, RollBack, abort, accepted, conclude, detach, follow, latest, print_unchanged, read,
+};
 
 pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Result<(), CliError> {
     let (service, to) = (&what.service, what.to.as_deref());
@@ -46,11 +48,26 @@ pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Res
         }
         break accepted(result, failure)?;
     };
-    if let Some(running) = change.deploy.as_ref().filter(|it| what.detach && it.phase != DeployPhase::Done) {
-        return detach(session, running);
+    let version = match change.deploy.clone() {
+        Some(running) if what.detach && running.phase != DeployPhase::Done => {
+            return detach(session, &running);
+        }
+        Some(deploy) => Box::pin(report(session, what, change.clone(), deploy)).await?,
+        None => change.current_version.clone(),
+    };
+    let presence = Box::pin(read_presence(session, service, &version)).await?;
+    if change.deploy.is_none() {
+        print_unchanged(session, service, &change, &presence)?;
     }
-    let version = Box::pin(report(session, what, change)).await?;
-    Box::pin(require_ready_copy(session, service, &version)).await
+    match presence {
+        Presence::Down { cause } | Presence::Unconfirmed { cause } if !version.is_empty() => {
+            session.log(&format!(
+                "{service}: no host has a ready copy of {version} ({cause}); `registryctl doctor` names the remedy"
+            ));
+            Err(CliError::Exit(ROLLED_BACK))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Follows the rollback and prints its result. Returns the version that should serve now, which is empty if none is recorded.
@@ -58,12 +75,9 @@ async fn report(
     session: &mut Session<'_>,
     what: &RollBack,
     change: DeployChange,
+    deploy: Deploy,
 ) -> Result<String, CliError> {
     let service = &what.service;
-    let Some(deploy) = change.deploy.clone() else {
-        unchanged(session, service, &change).await?;
-        return Ok(change.current_version);
-    };
     if !change.changed && deploy.phase == DeployPhase::Done {
         let history = read(session, Some(service)).await?.into_iter().flat_map(|it| it.deploys);
         let earlier = history
@@ -103,20 +117,4 @@ async fn report(
         }
         Err(error) => Err(error),
     }
-}
-
-/// Fails if the service is installed, and no copy of `version` is up.
-async fn require_ready_copy(session: &Session<'_>, service: &str, version: &str) -> Result<(), CliError> {
-    if version.is_empty() {
-        return Ok(());
-    }
-    let (Presence::Down { cause } | Presence::Unconfirmed { cause }) =
-        read_presence(session, service, version).await?
-    else {
-        return Ok(());
-    };
-    session.log(&format!(
-        "{service}: no host has a ready copy of {version} ({cause}); `registryctl doctor` names the remedy"
-    ));
-    Err(CliError::Exit(ROLLED_BACK))
 }

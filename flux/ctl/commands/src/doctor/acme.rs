@@ -2,7 +2,7 @@
 
 use flux_session::output::time;
 
-use super::checks::{Finding, Severity, count};
+use super::checks::{About, Finding, Severity, count};
 use crate::certs::overview::{Entry, Overview, State};
 
 /// The most names that get a finding of their own.
@@ -13,8 +13,13 @@ const URGENT_MS: u64 = 7 * 86_400_000;
 
 /// Returns no finding for a cluster without automatic certificates or expired files.
 pub(super) fn judge(overview: &Overview, now_ms: u64) -> Vec<Finding> {
-    let finding =
-        |severity, message, remedy: &str| Finding { check: "acme", severity, message, remedy: remedy.into() };
+    let finding = |severity, message, remedy: &str| Finding {
+        check: "acme",
+        about: About::Cluster,
+        severity,
+        message,
+        remedy: remedy.into(),
+    };
     let urgency =
         |expiry: u64| if expiry < now_ms + URGENT_MS { Severity::Problem } else { Severity::Warning };
     let of_entry = |Entry { name, state, expires_ms, last_error, .. }: &Entry| {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use flux_session::output::time;
 
-use super::checks::{Finding, Observations, Severity};
+use super::checks::{About, Finding, Observations, Severity};
 
 /// The same as in the alert `BackupOld`.
 const AGE_MS_MAX: u64 = 36 * 3_600_000;
@@ -36,6 +36,7 @@ fn findings(metrics: &BTreeMap<String, f64>, now_ms: u64) -> Vec<Finding> {
         };
         Some(Finding {
             check: "backups",
+            about: About::Host(host.to_owned()),
             severity: Severity::Warning,
             message,
             remedy: format!("on that host, {remedy}"),

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use self::Severity::{Problem, Warning};
 
-/// A node or balancer that is this many log entries or revisions behind is reported. The nodes are asked at slightly
+/// A node that is this many log entries behind is reported. The nodes are asked at slightly
 /// different times, so a busy cluster always shows some lag.
 const LAG_MAX: u64 = 10_000;
 
@@ -67,13 +67,28 @@ pub(super) struct NodeFacts {
 #[derive(Debug, Serialize)]
 pub(super) struct Finding {
     pub(super) check: &'static str,
+    #[serde(skip)]
+    pub(super) about: About,
     pub(super) severity: Severity,
     pub(super) message: String,
     /// Empty if the check passed.
     pub(super) remedy: String,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+/// Whether the absence of a host can explain a finding.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum About {
+    /// It cannot.
+    Cluster,
+    /// A program on the host with this name or address.
+    Host(String),
+    /// The finding follows if all hosts with these addresses are absent.
+    LossOfAll(Vec<String>),
+    /// It may follow from the absence of any host.
+    LossOfAny,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Severity {
     Ok,
@@ -120,7 +135,7 @@ fn key_reads(cluster: &Observations) -> Option<Finding> {
     let reads = cluster.responding().filter_map(|(_, facts)| facts.metric("registry_consul_key_reads_total"));
     let reads = reads.sum::<f64>() as usize;
     (reads > 0).then(|| Finding {
-        check: "consul",
+        check: "consul", about: About::Cluster,
         severity: Warning,
         message: format!(
             "clients have made {} of Consul's key-value store without a grant for keys, or on a node of an earlier \
@@ -134,7 +149,17 @@ fn key_reads(cluster: &Observations) -> Option<Finding> {
 
 impl Report {
     fn add(&mut self, severity: Severity, message: String, remedy: &str) {
-        self.findings.push(Finding { check: self.check, severity, message, remedy: remedy.to_owned() });
+        self.add_about(About::Cluster, severity, message, remedy);
+    }
+
+    fn add_about(&mut self, about: About, severity: Severity, message: String, remedy: &str) {
+        self.findings.push(Finding {
+            check: self.check,
+            about,
+            severity,
+            message,
+            remedy: remedy.to_owned(),
+        });
     }
 }
 
@@ -244,7 +269,8 @@ fn reachability(cluster: &Observations, report: &mut Report) -> String {
                     ),
                 });
                 let from = if cluster.asked_peers { "this machine or to the nodes that respond" } else { "this machine" };
-                report.add(Problem, format!("node {id} does not report its status to {from}: {error}"), &remedy);
+                let message = format!("node {id} does not report its status to {from}: {error}");
+                report.add_about(About::Host(name.clone()), Problem, message, &remedy);
             }
         }
     }
@@ -259,7 +285,13 @@ fn reachability(cluster: &Observations, report: &mut Report) -> String {
                 report.add(Problem, format!("the endpoint {url} belongs to another cluster, {id}"), remedy);
             }
             Err(error) if !error.is_denial() => {
-                report.add(Warning, format!("the endpoint {url} does not respond: {error}"), remedy);
+                let about = About::Host(flux_records::host_of_url(url).to_owned());
+                report.add_about(
+                    about,
+                    Warning,
+                    format!("the endpoint {url} does not respond: {error}"),
+                    remedy,
+                );
             }
             _ => {}
         }
@@ -315,7 +347,8 @@ fn quorum(cluster: &Observations, report: &mut Report) -> String {
                 "add two nodes with `registryctl cluster join` and `registryctl cluster promote`",
             ),
         ),
-        Some(_) if ready <= majority => report.add(
+        Some(_) if ready <= majority => report.add_about(
+            About::LossOfAny,
             Warning,
             format!("{ready} of {voters} voters are ready, so one more failure may stop all writes"),
             "bring the cluster to 3 or 5 working voters before any maintenance",
@@ -344,7 +377,12 @@ fn quorum(cluster: &Observations, report: &mut Report) -> String {
             && (leader.is_some() || running >= majority)
             && (alarm.is_empty() || !not_ready_reason.contains(alarm.as_str()))
         {
-            report.add(Problem, format!("node {id} is not ready: {not_ready_reason}"), &remedy);
+            report.add_about(
+                About::Host(name.clone()),
+                Problem,
+                format!("node {id} is not ready: {not_ready_reason}"),
+                &remedy,
+            );
         }
         if facts.metric("registry_expiry_brake") == Some(1.0) {
             report.add(
@@ -378,7 +416,7 @@ fn lag(cluster: &Observations, report: &mut Report) -> String {
     let committed = cluster.responding().map(|(_, facts)| facts.status.committed_index).max().unwrap_or(0);
     let mut worst = 0;
     // A node that keeps lost writes has stopped following on purpose.
-    for (Member { id, .. }, facts) in
+    for (Member { id, name, .. }, facts) in
         cluster.responding().filter(|(_, it)| it.status.ready || !it.is_rolled_back())
     {
         let behind = committed.saturating_sub(facts.status.applied_index);
@@ -390,7 +428,12 @@ fn lag(cluster: &Observations, report: &mut Report) -> String {
             report.add(Problem, message, "check its disk and its link to the leader");
         } else if facts.age > LEADER_SILENCE_MAX {
             let message = format!("node {id} has had no contact with a leader for {} s", facts.age.as_secs());
-            report.add(Problem, message, "check that the nodes can reach each other's peer ports");
+            report.add_about(
+                About::Host(name.clone()),
+                Problem,
+                message,
+                "check that the nodes can reach each other's peer ports",
+            );
         } else if behind > LAG_MAX {
             let remedy = "if it does not catch up, check its disk, its CPU load and its link to the leader";
             report.add(Warning, format!("node {id} is {behind} log entries behind"), remedy);
@@ -465,7 +508,7 @@ fn balancers(cluster: &Observations, report: &mut Report) -> String {
     };
     // A caller that uses the SDK may exit without leaving the roster, which harms no one.
     let roster: Vec<_> = roster.iter().filter(|participant| participant.service.is_empty()).collect();
-    for ParticipantInfo { id, name, state, lag, silent, .. } in &roster {
+    for ParticipantInfo { id, name, state, silent, .. } in &roster {
         let message = format!("{id} is {}, and has been silent for {} s", state.as_str(), silent.as_secs());
         let remedy = format!(
             "it may be serving a stale catalog, so check its log; if it is gone, run `registryctl balancers remove {id}`"
@@ -476,14 +519,9 @@ fn balancers(cluster: &Observations, report: &mut Report) -> String {
         );
         let remedy = cluster.remedy(&after_init, &remedy);
         match state {
-            ParticipantState::Lost => report.add(Problem, message, &remedy),
-            ParticipantState::Unreachable => report.add(Warning, message, &remedy),
-            ParticipantState::Connected if *lag > LAG_MAX => {
-                report.add(
-                    Warning,
-                    format!("{id} is {lag} revisions behind"),
-                    "check its CPU load and its log",
-                );
+            ParticipantState::Lost => report.add_about(About::Host(name.clone()), Problem, message, &remedy),
+            ParticipantState::Unreachable => {
+                report.add_about(About::Host(name.clone()), Warning, message, &remedy)
             }
             _ => {}
         }

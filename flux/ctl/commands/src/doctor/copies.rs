@@ -3,20 +3,30 @@
 use flux_client::{Error, Placement};
 use proto::registry::v1::UnservedRoutes;
 
-use super::checks::{Finding, Severity, count};
+use super::checks::{About, Finding, Severity, count};
 use crate::availability::{Availability, Services};
 use crate::expired::Served;
 
 /// A host with this many recent restarts gets a warning, although its copies are ready at the moment.
 const RESTARTS_WARNED_FROM: u32 = 3;
 
-pub(super) fn judge(services: &Result<Services, Error>, expired: &[Served]) -> Vec<Finding> {
+pub(super) fn judge(
+    services: &Result<Services, Error>,
+    expired: &[Served],
+    unchecked: Severity,
+) -> Vec<Finding> {
     let services = match services {
         Ok(services) => services,
         Err(error) => {
             let message = format!("cannot check the copies and routes of the services: {error}");
             let remedy = "this check needs a leader, and a token with the grant read".to_owned();
-            return vec![Finding { check: "copies", severity: Severity::Warning, message, remedy }];
+            return vec![Finding {
+                check: "copies",
+                about: About::Cluster,
+                severity: unchecked,
+                message,
+                remedy,
+            }];
         }
     };
     let mut findings: Vec<Finding> =
@@ -24,7 +34,13 @@ pub(super) fn judge(services: &Result<Services, Error>, expired: &[Served]) -> V
     let placed = services.values().filter(|service| !service.placements.is_empty()).count();
     if findings.is_empty() && placed > 0 {
         let message = format!("{} under `run`, and no host lacks a copy", count(placed, "service"));
-        findings.push(Finding { check: "copies", severity: Severity::Ok, message, remedy: String::new() });
+        findings.push(Finding {
+            check: "copies",
+            about: About::Cluster,
+            severity: Severity::Ok,
+            message,
+            remedy: String::new(),
+        });
     }
     let placements = services.values().flat_map(|service| &service.placements);
     findings.extend(placements.flat_map(|it| [kept(it), crashes(it), command(it)]).flatten());
@@ -32,7 +48,11 @@ pub(super) fn judge(services: &Result<Services, Error>, expired: &[Served]) -> V
     // Expired instances that serve have a finding of their own.
     let unserved = services.values().filter_map(|service| service.unserved.as_ref());
     let is_served = |service: &str| expired.iter().any(|it| it.instance.service == service);
-    findings.extend(unserved.filter(|routes| !is_served(&routes.service)).map(route));
+    findings.extend(
+        unserved
+            .filter(|routes| !is_served(&routes.service))
+            .map(|routes| route(routes, &services[&routes.service].placements)),
+    );
     findings
 }
 
@@ -49,10 +69,16 @@ fn host(Placement { service, host, installed, copies, ready, problem, .. }: &Pla
         String::new()
     };
     let remedy = format!(
-        "see `registryctl logs {service} --host {host}`{unit}; if the host is gone for good, run `registryctl uninstall \
-         {service} --host {host}`"
+        "see `registryctl logs {service} --host {host}`{unit}; if a copy hangs, run `registryctl restart {service}`; if the \
+         host is gone for good, run `registryctl uninstall {service} --host {host}`"
     );
-    Finding { check: "copies", severity: Severity::Problem, message, remedy }
+    Finding {
+        check: "copies",
+        about: About::Host(host.clone()),
+        severity: Severity::Problem,
+        message,
+        remedy,
+    }
 }
 
 fn differences(name: &str, service: &Availability) -> Vec<Finding> {
@@ -65,14 +91,19 @@ fn differences(name: &str, service: &Availability) -> Vec<Finding> {
     });
     let known = service.differences().into_iter().map(|difference| format!("{name} has {difference}"));
     let remedy = format!("unless that is intended, repeat `registryctl install {name}` with --on all");
-    let finding =
-        |message| Finding { check: "copies", severity: Severity::Warning, message, remedy: remedy.clone() };
+    let finding = |message| Finding {
+        check: "copies",
+        about: About::Cluster,
+        severity: Severity::Warning,
+        message,
+        remedy: remedy.clone(),
+    };
     known.chain(unknown).map(finding).collect()
 }
 
 fn kept(Placement { service, host, kept, .. }: &Placement) -> Option<Finding> {
     (!kept.is_empty()).then(|| Finding {
-        check: "copies",
+        check: "copies", about: About::LossOfAny,
         severity: Severity::Warning,
         message: format!("{service} on {host} keeps {kept}"),
         remedy: "they stop once the balancer has confirmed their drain, or after a day; if it is gone, run `registryctl \
@@ -84,6 +115,7 @@ fn kept(Placement { service, host, kept, .. }: &Placement) -> Option<Finding> {
 fn crashes(Placement { service, host, restarts, problem, .. }: &Placement) -> Option<Finding> {
     (*restarts >= RESTARTS_WARNED_FROM && problem.is_empty()).then(|| Finding {
         check: "copies",
+        about: About::Cluster,
         severity: Severity::Warning,
         message: format!("{service} on {host} has exited {restarts} times in the last ten minutes"),
         remedy: format!("see `registryctl logs {service} --host {host}`"),
@@ -92,17 +124,21 @@ fn crashes(Placement { service, host, restarts, problem, .. }: &Placement) -> Op
 
 fn command(Placement { service, host, blocks_deploys, .. }: &Placement) -> Option<Finding> {
     blocks_deploys.then(|| Finding {
-        check: "copies",
+        check: "copies", about: About::Cluster,
         severity: Severity::Problem,
         message: format!("{service} cannot be deployed: {host} still runs the --before-deploy of a deploy that was rolled back"),
         remedy: format!("wait for the command, or stop it with `registryctl rollback {service} --abort-command`"),
     })
 }
 
-fn route(UnservedRoutes { service, count: routes, problem, .. }: &UnservedRoutes) -> Finding {
+fn route(
+    UnservedRoutes { service, count: routes, problem, .. }: &UnservedRoutes,
+    placements: &[Placement],
+) -> Finding {
     let others = if *routes > 1 { format!(" ({routes} routes are unserved)") } else { String::new() };
     Finding {
         check: "routes",
+        about: About::LossOfAll(placements.iter().map(|placement| placement.host.clone()).collect()),
         severity: Severity::Problem,
         message: format!("{service}: {problem}{others}"),
         remedy: format!(

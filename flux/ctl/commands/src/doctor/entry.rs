@@ -10,7 +10,7 @@ use flux_session::Session;
 use flux_session::registry::host_list::{fetch_brief, has_role};
 use tokio::time::sleep;
 
-use super::checks::{Finding, Severity};
+use super::checks::{About, Finding, Severity};
 use crate::floating::{self, Holders};
 use crate::{balancers, drains};
 
@@ -89,7 +89,7 @@ fn judge_address(address: IpAddr, holders: &Holders, drained: &BTreeSet<String>)
             format!("resume a host that is drained, or run `registryctl hosts float {address} --on all`"),
         )
     } else if standbys.is_empty() {
-        finding(
+        let lone = finding(
             Severity::Warning,
             format!(
                 "{} holds the floating address {address}, and no other host can take it",
@@ -98,7 +98,8 @@ fn judge_address(address: IpAddr, holders: &Holders, drained: &BTreeSet<String>)
             format!(
                 "run `registryctl hosts float {address}` on another host with a balancer, or bring back one that is down or drained"
             ),
-        )
+        );
+        Finding { about: About::LossOfAny, ..lone }
     } else {
         let message = format!("{} holds {address}, and {} can take it", names(&holding), names(&standbys));
         finding(Severity::Ok, message, String::new())
@@ -178,9 +179,9 @@ fn judge_host(name: &str, state: &FloatingAddress, is_drained: bool, has_company
     };
     let verb = if state.is_held { "keep" } else { "take" };
     let message = format!("{name} cannot {verb} the floating address {address}: {}", floating::cause(state));
-    Some(finding(severity, message, remedy))
+    Some(Finding { about: About::Host(name.to_owned()), ..finding(severity, message, remedy) })
 }
 
 fn finding(severity: Severity, message: String, remedy: String) -> Finding {
-    Finding { check: "entry", severity, message, remedy }
+    Finding { check: "entry", about: About::Cluster, severity, message, remedy }
 }

@@ -4,7 +4,7 @@ use flux_client::Client;
 use flux_client::tables::notices;
 use flux_records::{Notice, Topic};
 
-use super::checks::{Finding, Observations, Severity};
+use super::checks::{About, Finding, Observations, Severity};
 
 const GUIDE: &str = "follow /usr/share/doc/flux/docs/guides/vm-snapshots.md";
 
@@ -17,6 +17,7 @@ pub(super) fn judge(cluster: &Observations) -> Vec<Finding> {
         if findings.iter().all(|finding| finding.message != message) {
             findings.push(Finding {
                 check: "rollback",
+                about: About::Cluster,
                 severity: Severity::Problem,
                 message,
                 remedy: GUIDE.into(),
@@ -34,7 +35,7 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
         for notice in notices(&report) {
             if let Notice::OtherCluster { address, cluster_id } = notice {
                 findings.push(Finding {
-                    check: "balancers",
+                    check: "balancers", about: About::Cluster,
                     severity: Severity::Warning,
                     message: format!(
                         "the balancer {name} ignores {address}, which belongs to another cluster, {cluster_id}"
@@ -45,7 +46,7 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
                 });
             } else if let Notice::KeptRoutes { service } = notice {
                 findings.push(Finding {
-                    check: "rollback",
+                    check: "rollback", about: About::Cluster,
                     severity: Severity::Problem,
                     message: format!(
                         "the balancer {name} keeps its own routes of {service}, because the registry's lack their \
@@ -60,7 +61,7 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
                 && lacks_internal(client, service).await
             {
                 findings.push(Finding {
-                    check: "rollback",
+                    check: "rollback", about: About::Cluster,
                     severity: Severity::Problem,
                     message: format!("the balancer {name} keeps {service} internal, but the registry lacks that setting"),
                     remedy: format!(

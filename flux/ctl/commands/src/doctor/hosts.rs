@@ -4,7 +4,7 @@ use flux_client::ParticipantState;
 use flux_session::Session;
 use flux_session::registry::host_list::{fetch_brief, has_role};
 
-use super::checks::{Finding, Severity};
+use super::checks::{About, Finding, Severity};
 use crate::{balancers, drains};
 
 /// If the lists cannot be read, the check of the balancers says so.
@@ -33,9 +33,16 @@ pub(super) async fn examine(session: &Session<'_>) -> Vec<Finding> {
         };
         let remedy = format!(
             "run `systemctl start flux-balancer` on {name}; if it runs already, it serves a stale catalog, and its log says why; \
+             if the host needs no balancer, run `registryctl balancers remove {name}` while that is listed as stopped; \
              if the host is meant to be down, run `registryctl hosts drain {name}` or `registryctl hosts remove {name}`"
         );
-        findings.push(Finding { check: "balancers", severity: Severity::Problem, message, remedy });
+        findings.push(Finding {
+            check: "balancers",
+            about: About::Host(name.clone()),
+            severity: Severity::Problem,
+            message,
+            remedy,
+        });
     }
     findings
 }

@@ -9,7 +9,7 @@ use flux_records::slot::SLOT_KEY;
 use flux_session::flags::instance::TURN_SERVICE;
 use flux_session::output::time;
 
-use super::checks::{Finding, Severity, count};
+use super::checks::{About, Finding, Severity, count};
 use crate::drains;
 use crate::expired::Served;
 
@@ -21,8 +21,10 @@ pub(super) async fn examine(client: &Client, expired: &[Served]) -> Vec<Finding>
     let listed = Box::pin(client.list(None)).await.map(|answer| answer.value).unwrap_or_default();
     let mut findings = Vec::new();
     for (service, ids) in by_service(expired.iter().map(|it| (&it.instance.service, &it.instance.id))) {
+        let own = expired.iter().filter(|served| served.instance.service == service);
+        let addresses = own.map(|served| flux_records::host_of_url(&served.instance.url).to_owned());
         findings.push(Finding {
-            check: "instances",
+            check: "instances", about: About::LossOfAll(addresses.collect()),
             severity: Severity::Problem,
             message: format!("{service} has {} expired and still serving: {}", count(ids.len(), "instance"), name(&ids)),
             remedy: "the balancers drop them once `keepExpired` has passed, so check that their supervisors run, reach the \
@@ -34,6 +36,7 @@ pub(super) async fn examine(client: &Client, expired: &[Served]) -> Vec<Finding>
     findings.extend(drained.iter().map(|(host, drain)| {
         Finding {
             check: "instances",
+            about: About::Host(host.clone()),
             severity: Severity::Warning,
             message: format!(
                 "{host} has been drained since {}, by {}: {}",
@@ -59,6 +62,7 @@ pub(super) async fn examine(client: &Client, expired: &[Served]) -> Vec<Finding>
         for (service, ids) in by_service(resting.map(|instance| (&instance.service, &instance.id))) {
             findings.push(Finding {
                 check: "instances",
+                about: About::Cluster,
                 severity: Severity::Warning,
                 message: format!("{service} has {} {state}: {}", count(ids.len(), "instance"), name(&ids)),
                 remedy: "they get no requests until you run `registryctl up ID`".to_owned(),

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use flux_client::VALUE_BYTES_MAX;
 
-use super::checks::{Finding, Observations, Severity};
+use super::checks::{About, Finding, Observations, Severity};
 
 /// The same as in the alert `RegistryKeyStoreNearlyFull`.
 const NEARLY_FULL: f64 = 0.9;
@@ -32,7 +32,13 @@ fn size(metrics: &BTreeMap<String, f64>) -> Option<(f64, f64)> {
 fn findings(metrics: &BTreeMap<String, f64>) -> Vec<Finding> {
     let mut findings = Vec::new();
     let mut add = |severity, message, remedy: &str| {
-        findings.push(Finding { check: "keys", severity, message, remedy: remedy.to_owned() });
+        findings.push(Finding {
+            check: "keys",
+            about: About::Cluster,
+            severity,
+            message,
+            remedy: remedy.to_owned(),
+        });
     };
     if let Some((bytes, limit)) = size(metrics).filter(|(bytes, limit)| *bytes > NEARLY_FULL * limit) {
         let (severity, state) = if bytes > (FULL * limit).max(limit - VALUE_BYTES_MAX as f64) {

@@ -6,7 +6,7 @@ use flux_client::Client;
 use flux_client::tables::notices;
 use flux_records::{Notice, Topic};
 
-use super::checks::{Finding, Severity};
+use super::checks::{About, Finding, Severity};
 
 const REMEDY: &str = "compare `policies` in their balancer.yaml and the users in its password files, and reload the \
                       balancers that you correct";
@@ -28,7 +28,13 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
     let finding = |(name, variants): (&str, BTreeMap<&str, Vec<&str>>)| {
         let groups: Vec<String> = variants.values().map(|names| names.join(", ")).collect();
         let message = format!("the policy {name} admits other clients at {}", groups.join(" than at "));
-        Finding { check: "policies", severity: Severity::Warning, message, remedy: REMEDY.to_owned() }
+        Finding {
+            check: "policies",
+            about: About::Cluster,
+            severity: Severity::Warning,
+            message,
+            remedy: REMEDY.to_owned(),
+        }
     };
     policies.into_iter().filter(|(_, variants)| variants.len() > 1).map(finding).collect()
 }

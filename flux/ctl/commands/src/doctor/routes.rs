@@ -3,7 +3,7 @@
 use flux_client::{Client, RouteInfo, RouteState};
 use serde_json::Value;
 
-use super::checks::{Finding, Severity, count};
+use super::checks::{About, Finding, Severity, count};
 use crate::routes::states;
 
 /// The most routes that get a finding of their own.
@@ -21,7 +21,13 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
         let message = format!("not served everywhere: {}", count(findings.len() - NAMED_MAX, "more route"));
         let remedy = "`registryctl routes` lists them".to_owned();
         findings.truncate(NAMED_MAX);
-        findings.push(Finding { check: "routes", severity: Severity::Warning, message, remedy });
+        findings.push(Finding {
+            check: "routes",
+            about: About::Cluster,
+            severity: Severity::Warning,
+            message,
+            remedy,
+        });
     }
     findings.extend(list.value.routes.iter().filter_map(looks_internal).take(NAMED_MAX));
     findings
@@ -45,6 +51,7 @@ fn looks_internal(RouteInfo { service, name, definition, .. }: &RouteInfo) -> Op
     };
     Some(Finding {
         check: "routes",
+        about: About::Cluster,
         severity: Severity::Warning,
         message: format!(
             "the route {name} of {service} looks internal, but public listeners serve it for `Host: {host}`"
@@ -70,5 +77,5 @@ fn finding(RouteInfo { service, name, definition, balancers, .. }: &RouteInfo) -
         return None;
     };
     let message = format!("the route {name} of {service}: {}", states(balancers));
-    Some(Finding { check: "routes", severity, message, remedy: remedy.to_owned() })
+    Some(Finding { check: "routes", about: About::Cluster, severity, message, remedy: remedy.to_owned() })
 }

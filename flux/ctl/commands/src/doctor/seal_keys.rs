@@ -3,7 +3,7 @@
 use flux_client::Client;
 use flux_session::registry::seal_keys::SealKeys;
 
-use super::checks::{Finding, Severity};
+use super::checks::{About, Finding, Severity};
 
 const REMEDY: &str = "copy the file of acme.sealKeyFile to it from a balancer that works; if the key is lost, run \
                       `registryctl certs renew --all`";
@@ -13,7 +13,13 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
     let Ok(keys) = SealKeys::read(client).await else { return Vec::new() };
     let finding = |(name, ids): &(String, Vec<String>)| {
         let message = format!("the balancer {name} {}", keys.flaw(ids)?);
-        Some(Finding { check: "acme", severity: Severity::Problem, message, remedy: REMEDY.to_owned() })
+        Some(Finding {
+            check: "acme",
+            about: About::Cluster,
+            severity: Severity::Problem,
+            message,
+            remedy: REMEDY.to_owned(),
+        })
     };
     keys.balancers.iter().filter_map(finding).collect()
 }

@@ -5,14 +5,18 @@ use std::time::Duration;
 use flux_client::{Client, ParticipantInfo, ParticipantState};
 use tokio::time::{Instant, sleep};
 
-use super::checks::{Finding, Severity};
+use super::checks::{About, Finding, Severity};
 
 /// How long a balancer may take to apply a revision.
 const CATCH_UP_TIME: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Waits until the connected balancers have the current catalog. If the roster cannot be read, another check says so.
-pub(super) async fn examine(client: &Client) -> Vec<Finding> {
+/// Waits until the connected balancers have the current catalog, if any of `observed` has lacked it. If the roster cannot be
+/// read, another check says so.
+pub(super) async fn examine(client: &Client, observed: &[ParticipantInfo]) -> Vec<Finding> {
+    if observed.iter().all(|participant| participant.lag == 0) {
+        return Vec::new();
+    }
     let end = Instant::now() + CATCH_UP_TIME;
     let mut first_revision = None;
     while let Ok(roster) = Box::pin(client.participants()).await {
@@ -24,6 +28,7 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
         };
         let findings = Vec::from_iter(roster.value.iter().filter(is_stale).map(|balancer| Finding {
             check: "balancers",
+            about: About::Cluster,
             severity: Severity::Problem,
             message: format!(
                 "{} serves a stale catalog: it has revision {}, and not yet {revision}",

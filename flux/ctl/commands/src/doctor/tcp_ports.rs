@@ -2,7 +2,7 @@
 
 use flux_client::Client;
 
-use super::checks::{Finding, Severity};
+use super::checks::{About, Finding, Severity};
 use crate::tcp_ports::{Unapplied, unapplied};
 
 /// Returns no finding if the settings or the reports cannot be read.
@@ -10,6 +10,7 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
     let Ok(settings) = Box::pin(client.settings()).await else { return Vec::new() };
     let finding = |Unapplied { message, remedy }| Finding {
         check: "calls",
+        about: About::Cluster,
         severity: Severity::Problem,
         message,
         remedy,

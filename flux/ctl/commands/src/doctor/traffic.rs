@@ -5,7 +5,7 @@ use flux_client::{Client, ServiceTraffic, Traffic, TrafficSummary};
 use flux_records::{Notice, Topic};
 use proto::registry::v1::participant::State;
 
-use super::checks::{Finding, Severity, count};
+use super::checks::{About, Finding, Severity, count};
 use crate::traffic::{Notes, percent};
 
 /// The number of instances that a finding names.
@@ -25,7 +25,13 @@ pub(super) fn judge(traffic: &Traffic, notes: &Notes) -> Vec<Finding> {
         0 => "no service has had requests in the last minute".to_owned(),
         busy => format!("{} with requests in the last minute, none failing", count(busy, "service")),
     };
-    vec![Finding { check: "traffic", severity: Severity::Ok, message, remedy: String::new() }]
+    vec![Finding {
+        check: "traffic",
+        about: About::Cluster,
+        severity: Severity::Ok,
+        message,
+        remedy: String::new(),
+    }]
 }
 
 /// Returns a problem for each service whose requests a balancer keeps refusing, and none if the reports cannot be read.
@@ -39,6 +45,7 @@ pub(super) async fn examine_overloads(client: &Client) -> Vec<Finding> {
             let Notice::Overloaded { service, detail } = notice else { continue };
             findings.push(Finding {
                 check: "traffic",
+                about: About::Cluster,
                 severity: Severity::Problem,
                 message: format!(
                     "the balancer {} keeps refusing requests for {service} at their limit: {detail}",
@@ -57,6 +64,7 @@ fn degraded(service: &str, notes: &Notes) -> Option<Finding> {
     let (id, note) = notes.iter().find(|(_, note)| note.is_degraded && note.service == service)?;
     Some(Finding {
         check: "traffic",
+        about: About::Cluster,
         severity: Severity::Warning,
         message: format!("{service} is degraded: {id} at {}", note.text),
         remedy: format!(
@@ -83,6 +91,8 @@ fn finding(ServiceTraffic { service, summary, versions, instances, .. }: &Servic
     }
     Some(Finding {
         check: "traffic",
+        // Only the instances that are still registered are listed.
+        about: if instances.is_empty() { About::LossOfAny } else { About::Cluster },
         severity: if summary.failing { Severity::Problem } else { Severity::Warning },
         message,
         remedy: format!(

@@ -77,9 +77,8 @@ async fn known_addresses<'a>(
     let placements = Box::pin(client.read_table(Table::Placements, "")).await?.rows;
     let of_services = placements.iter().filter_map(|(key, row)| {
         let (service, address) = key.split_once(KEY_SEPARATOR)?;
-        // The token's name is SERVICE.HOST.SUFFIX.
-        let token = PlacementRow::decode(&row.as_ref()?.value).owner;
-        let name = token.rsplit_once('.')?.0.strip_prefix(service)?.strip_prefix('.')?;
+        let row = PlacementRow::decode(&row.as_ref()?.value);
+        let name = row.host_name(service)?;
         Some((address.to_owned(), hosts.iter().find(|host| host.name == name)?.name.as_str()))
     });
     Ok(of_services.chain(hosts.iter().map(|host| (host.address.clone(), host.name.as_str()))).collect())
@@ -101,9 +100,9 @@ fn owner_of<'a>(name: &str, resolved: &[IpAddr], owners: &Owners<'a>) -> Option<
     if !reached.is_empty() {
         return reached.first().copied().filter(|_| reached.len() == 1);
     }
-    // This machine may lack the hosts' DNS, and Debian resolves its own name to 127.0.1.1. A longer name that leads
-    // elsewhere may be another machine's.
-    let label = name.split('.').next().filter(|_| resolved.iter().all(IpAddr::is_loopback)).unwrap_or(name);
+    // Debian resolves the machine's own name to 127.0.1.1. Any other longer name may be another machine's.
+    let is_local = !resolved.is_empty() && resolved.iter().all(IpAddr::is_loopback);
+    let label = name.split('.').next().filter(|_| is_local).unwrap_or(name);
     owners.values().copied().find(|host| host.eq_ignore_ascii_case(name) || host.eq_ignore_ascii_case(label))
 }
 
@@ -121,6 +120,7 @@ mod tests {
             ("shop.lan", "10.0.0.2 fd00::2", Some("web")),
             ("db.lan", "10.0.0.2", Some("web")),
             ("db.example.com", "203.0.113.1", None),
+            ("db.example.com", "", None),
             ("all.lan", "10.0.0.1 10.0.0.2", None),
             ("localhost", "127.0.0.1", None),
         ] {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use flux_client::internal::is_retiring;
 use flux_client::tables::{RowWrite, Table};
-use flux_client::{Code, ParticipantState, Status};
+use flux_client::{Code, Deploy, DeployOutcome, ParticipantState, Status};
 use flux_records::drain::{DrainState, HostDrain};
 use flux_session::flags::instance::Reason;
 use flux_session::flags::values::duration;
@@ -52,6 +52,7 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Resume) -> Result<(),
     }
     let addresses = [host.address.clone()].into();
     let drain = row.map_or(HostDrain { addresses, ..HostDrain::default() }, |it| it.0);
+    Box::pin(name_missed_releases(session, host, &drain)).await;
     let wait = Wait {
         session,
         state: format!("{} is resumed, but not ready", host.name),
@@ -75,6 +76,36 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Resume) -> Result<(),
     } else {
         text
     })
+}
+
+/// Names the versions that were deployed during the drain, and that the host does not run yet. If the registry cannot be
+/// read, the waits that follow say so.
+async fn name_missed_releases(session: &Session<'_>, host: &wire::Host, drain: &HostDrain) {
+    let placements =
+        Box::pin(session.client.placements(None)).await.map(|answer| answer.value).unwrap_or_default();
+    for placement in
+        placements.iter().filter(|own| drain.covers(&own.service, &own.host) && !own.problem.is_empty())
+    {
+        let service = &placement.service;
+        let history = Box::pin(session.client.deploys(Some(service)))
+            .await
+            .map(|answer| answer.value)
+            .unwrap_or_default();
+        let mut deploys = history.iter().flat_map(|service| &service.deploys);
+        let last = deploys.find(|deploy| {
+            deploy.outcome == Some(DeployOutcome::Promoted) && deploy.from_version != deploy.to_version
+        });
+        let is_missed = |deploy: &&Deploy| {
+            drain.at_ms > 0 && deploy.stages.iter().any(|stage| stage.began_at_ms >= drain.at_ms)
+        };
+        if let Some(Deploy { to_version: version, .. }) = last.filter(is_missed) {
+            session.log(&format!(
+                "{} has missed the deploy of {service} {version}; if it lacks the files, run `registryctl deploy {service} \
+                 {version} --upload DIRECTORY` again",
+                host.name
+            ));
+        }
+    }
 }
 
 /// Waits until the host can take its floating address, which the drain of the next host requires.

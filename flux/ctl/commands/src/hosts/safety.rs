@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use flux_client::{Error, Role};
+use flux_client::Role;
 use flux_records::drain::{FEATURE, HostDrain};
 use flux_session::registry::host_list::has_role;
 use flux_session::{CliError, Session};
@@ -49,7 +49,7 @@ pub(super) async fn objections(
         for loss in &losses {
             let remedy = match loss.need() {
                 // A scheduler runs only once, so each drain of its host would need --force, which waives every other check.
-                Need::Service if is_worker(session, &loss.service).await.map_err(failed)? => {
+                Need::Jobs => {
                     session.log(&format!(
                         "warning: {} has the last worker of {}, whose jobs wait while the host is stopped",
                         host.name, loss.service
@@ -75,13 +75,6 @@ pub(super) async fn objections(
     let servers = Box::pin(server_losses(session, hosts, host, &others)).await?;
     objections.extend(servers.into_iter().map(|what| Objection { what, remedy: OTHER_HOST }));
     Ok(objections)
-}
-
-/// Returns whether `service` gets no requests, because it has no instances.
-async fn is_worker(session: &Session<'_>, service: &str) -> Result<bool, Error> {
-    let placements = Box::pin(session.client.placements(Some(service))).await?.value;
-    let instances = Box::pin(session.client.list(Some(service))).await?.value;
-    Ok(instances.is_empty() && !placements.is_empty() && placements.iter().all(|placement| placement.worker))
 }
 
 /// Describes what the registry and the entry of the site would lose. `others` are the drains of the other hosts.

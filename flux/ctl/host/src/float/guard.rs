@@ -65,6 +65,10 @@ pub(crate) async fn run(session: &Session<'_>, layout: &Layout) -> Result<(), Cl
             session.log(verdict.description());
         }
 
+        // A success counts only until the address moves on. The result is read first, because the address may arrive.
+        if takeover::last_exit_code() == Some(0) && !interfaces::has(settings.address) {
+            takeover::forget_result();
+        }
         let is_in_fault = follow_states(&mut states).map_err(failed)?;
         let obstacle = match verdict {
             _ if !is_keepalived_running() => Some(Obstacle::Stopped),
@@ -78,6 +82,7 @@ pub(crate) async fn run(session: &Session<'_>, layout: &Layout) -> Result<(), Cl
             network: settings.network.unwrap_or_default(),
             visitors_address: settings.visitors_addresses.get(&record.address).copied(),
             has_takeover: settings.on_takeover.is_some(),
+            awaits_takeover: settings.on_takeover.is_some() && takeover::last_exit_code() != Some(0),
         };
         replace(STATUS_FILE, &serde_json::to_string(&status).expect("the fields are plain data"))
             .map_err(failed)?;

@@ -193,6 +193,7 @@ impl RunFlags {
             "route-timeout",
             "share-volumes",
             "abandon-volume",
+            "replace-hung",
         ]
         .iter()
         .any(|flag| self.has(flag))

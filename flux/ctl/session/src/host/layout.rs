@@ -30,6 +30,8 @@ pub const CA_KEY: &str = "etc/flux/registry/ca-key.pem";
 pub const NODE_KEY: &str = "etc/flux/registry/node-key.pem";
 /// The token that has every grant.
 pub const ROOT_TOKEN: &str = "etc/flux/registry/root.token";
+/// The URL that `hosts heartbeat` requests.
+pub const HEARTBEAT_URL: &str = "etc/flux/registry/heartbeat.url";
 /// The data that the first node of a cluster starts with.
 pub const SEED: &str = "etc/flux/registry/seed.json";
 /// The directory that the node can write to.

@@ -15,6 +15,16 @@ pub fn fetch_brief<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Result<Ve
     })
 }
 
+/// Returns the state of each host, or none if the registry is too old or cannot be asked.
+pub fn states<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Vec<wire::HostStatus>> {
+    Box::pin(async move {
+        let mut request = wire::ListHostsRequest::default();
+        request.brief = true;
+        request.states = true;
+        Box::pin(session.call(request)).await.map(|answer| answer.value.states).unwrap_or_default()
+    })
+}
+
 /// Returns the host with this name or address.
 pub fn find<'a>(hosts: &'a [wire::Host], name: &str) -> Result<&'a wire::Host, CliError> {
     let host = hosts.iter().find(|host| host.name.eq_ignore_ascii_case(name));

@@ -2,7 +2,7 @@
 
 use std::rc::{Rc, Weak};
 
-use flux_plan::Failure;
+use flux_plan::{Failure, Health};
 use flux_session::{CliError, Session};
 use tokio::sync::mpsc;
 
@@ -20,6 +20,8 @@ pub(crate) enum Event {
     /// What a starting copy waits for, or nothing in particular.
     Waiting(String),
     Healthy(Rc<Identity>),
+    /// The result of the checks that follow.
+    Checked(Health),
     /// A healthy copy is not ready after `--deadline`, for this reason. It keeps trying.
     Overdue(String),
     /// It has the status that keeps the copy out of rotation, if any.

@@ -1,9 +1,11 @@
-//! The health check that a copy must pass before it is registered: the one that its record defines.
+//! The health check that a copy must pass before it is registered, and that continues afterwards: the one that its
+//! record defines.
 //!
 //! What the record leaves open is a setting of each balancer, which `run` does not know. There this check is lenient,
 //! and the ready barrier reports the verdict of the balancers.
 
 mod forms;
+mod monitor;
 mod prober;
 
 use std::time::Duration;
@@ -109,7 +111,17 @@ impl Check {
         })
     }
 
-    /// Ends the checks of a copy that has passed.
+    /// Returns whether the program may have refused the check because that has no client certificate.
+    fn lacks_certificate(&self, failure: &Failure) -> bool {
+        let may_be_refusal = match failure {
+            Failure::Tls(_) | Failure::Response(_) => true,
+            Failure::Status(status) => matches!(status.as_u16(), 400 | 401 | 403),
+            _ => false,
+        };
+        may_be_refusal && self.prober.was_asked_for_certificate()
+    }
+
+    /// Keeps the forms of a copy that has passed.
     pub fn finish(&self) {
         self.forms.stop_following();
     }
@@ -168,12 +180,7 @@ impl Check {
             Err(failure) => failure,
         };
         self.is_not_found = matches!(failure, Failure::Status(http::StatusCode::NOT_FOUND));
-        let may_be_refusal = match &failure {
-            Failure::Tls(_) | Failure::Response(_) => true,
-            Failure::Status(status) => matches!(status.as_u16(), 400 | 401 | 403),
-            _ => false,
-        };
-        if may_be_refusal && self.prober.was_asked_for_certificate() {
+        if self.lacks_certificate(&failure) {
             return Ok(Healthy::NeedsCertificate);
         }
         if matches!(failure, Failure::Timeout(_)) && !self.has_own_timeout {

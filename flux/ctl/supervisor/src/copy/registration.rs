@@ -46,6 +46,8 @@ pub(crate) struct CopyRegistration<'a, 's> {
     /// The status and the weight that it has last taken over from an operator's order.
     inherited: (Status, u32),
     relation: Relation,
+    /// Whether it is stopping because it hangs, which its deregistration must say.
+    is_hung: bool,
     /// The registration in progress.
     pending: Option<AbortOnDropHandle<Result<Registration, Error>>>,
 }
@@ -83,6 +85,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             known_since,
             inherited,
             relation: Relation::None,
+            is_hung: false,
             pending: None,
         }
     }

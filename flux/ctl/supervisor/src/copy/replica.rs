@@ -9,10 +9,11 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::rc::Rc;
 
-use flux_plan::{Failure, Start};
+use flux_plan::{Failure, Role, Start};
 use flux_session::CliError;
 use futures_util::future::{LocalBoxFuture, OptionFuture};
 use nix::sys::signal::Signal;
+use nix::unistd::Pid;
 use prost::Message;
 use proto::registry::v1 as wire;
 use tokio::sync::mpsc::UnboundedReceiver;
@@ -124,7 +125,15 @@ impl<'a, 's> Replica<'a, 's> {
             .start(session, Startable { release: &self.release, purpose, name: &name })
             .await?;
         session.log(&format!("{name}: started process {} for {what}", running.pid()));
+        self.rank_substitute(&*running, true);
         Ok(Started { name, running, is_adopted: false, server })
+    }
+
+    /// A substitute that `is_starting` must not cost a copy that serves its memory.
+    fn rank_substitute(&self, running: &dyn Program, is_starting: bool) {
+        if let Some(rank) = self.release.rank.as_ref().filter(|_| self.start.role == Role::Substitute) {
+            rank.set_expendable(Pid::from_raw(running.pid()), is_starting);
+        }
     }
 
     /// Returns the exit code once nothing of the copy is left.

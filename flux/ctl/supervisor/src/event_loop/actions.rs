@@ -5,7 +5,8 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use failpoints::Bug;
-use flux_plan::{Action, Cause, Start, Work};
+use flux_plan::{Action, Cause, Dismissal, Role, Start, Work};
+use flux_records::follow::HealthReport;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::mpsc;
@@ -50,7 +51,9 @@ pub(super) struct Handle {
     pub overdue: Option<String>,
     /// The status that kept it out of rotation when it became ready, if any.
     pub resting: Option<flux_client::Status>,
+    /// Whether it has exited or was dismissed.
     pub has_failed: bool,
+    fails_check: bool,
     /// The plan gives at most one order for each assignment, and two more.
     orders: mpsc::UnboundedSender<Order>,
 }
@@ -69,12 +72,38 @@ impl<'a, 's> Supervisor<'a, 's> {
         let is_in_deploy = self.assignment.as_ref().is_some_and(|it| it.deploy_id > 0);
         // The plan keeps no rolled-back copy for a lost balancer, but the others may still have requests there.
         let awaits_registry = if force { is_in_deploy } else { self.plan.is_rolled_back(id) };
-        Order::Stop(Drain { force, holds_requests, awaits_registry: awaits_registry && !holds_requests })
+        Order::Stop(Drain {
+            force,
+            holds_requests,
+            awaits_registry: awaits_registry && !holds_requests,
+            dismissal: None,
+        })
+    }
+
+    fn dismiss(&mut self, id: u64, why: Dismissal) {
+        let Some(copy) = self.copies.get_mut(&id) else { return };
+        copy.has_failed = true;
+        let name = copy.identity.as_ref().map_or("the substitute", |identity| &identity.name);
+        self.context.session.log(&match why {
+            Dismissal::Hung => format!("warning: replacing {name}, because it hangs"),
+            Dismissal::Unneeded => format!("stopping {name}, because no substitute is needed any more"),
+            Dismissal::AlsoSilent => {
+                format!("warning: stopping {name}, because this substitute does not respond either")
+            }
+        });
+        // The slot keeps a copy or gets one, so the drain waits neither for `minReady` nor for a lost balancer.
+        copy.order(Order::Stop(Drain {
+            force: true,
+            holds_requests: false,
+            awaits_registry: true,
+            dismissal: Some(why),
+        }));
     }
 
     /// Carries out the plan's actions. Breaks if `run` must exit.
     pub(super) fn act(&mut self, now: Instant) -> ControlFlow<()> {
         self.protect_volumes();
+        self.plan.set_lost_registry(self.follower.error().is_some());
         let actions = self.plan.actions(now);
         self.adopt_reloaded_flags();
         self.protect_volumes();
@@ -82,10 +111,16 @@ impl<'a, 's> Supervisor<'a, 's> {
             match action {
                 Action::Work { release, version, work } => self.begin_work(release, &version, work),
                 Action::Start(start) => {
+                    if start.role == Role::Substitute {
+                        self.context
+                            .session
+                            .log("warning: a copy seems to hang, so a substitute starts beside it");
+                    }
                     let (replica, orders) = self.add_copy(start);
                     self.tasks.push(Box::pin(replica.run(orders)));
                 }
                 Action::Stop { id, force } => self.copies[&id].order(self.stop_order(id, force)),
+                Action::Dismiss { id, why } => self.dismiss(id, why),
                 Action::Resume(id) => self.copies[&id].order(Order::Resume),
                 Action::Release(id) => self.copies[&id].order(Order::Release),
                 Action::AbortCommand => self.abort_command.cancel(),
@@ -186,6 +221,7 @@ impl<'a, 's> Supervisor<'a, 's> {
             overdue: None,
             resting: None,
             has_failed: false,
+            fails_check: false,
             orders,
         };
         self.copies.insert(id, handle);
@@ -251,6 +287,16 @@ impl<'a, 's> Supervisor<'a, 's> {
                 copy.identity = Some(identity);
                 self.plan.healthy(id, Instant::now());
             }
+            (Event::Checked(health), Some(copy)) => {
+                let HealthReport { id: name, failure } = &health.report;
+                if std::mem::replace(&mut copy.fails_check, failure.is_some()) != failure.is_some() {
+                    self.context.session.log(&match failure {
+                        Some(why) => format!("{name}: warning: {why}"),
+                        None => format!("{name}: passes its health check again"),
+                    });
+                }
+                self.plan.checked(id, health);
+            }
             (Event::Overdue(reason), Some(copy)) => {
                 copy.overdue = Some(reason.clone());
                 self.plan.describe(id, reason);
@@ -273,7 +319,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                 self.copies.remove(&id);
                 self.plan.ended(id);
             }
-            (Event::Healthy(_) | Event::Overdue(_) | Event::Ready(_), None) => {}
+            (Event::Healthy(_) | Event::Checked(_) | Event::Overdue(_) | Event::Ready(_), None) => {}
         }
     }
 }

@@ -69,8 +69,11 @@ impl Supervisor<'_, '_> {
     }
 
     fn begin_reload(&mut self, reply: Reply, next: Launch) -> Reload {
-        let mut settings =
-            next.flags.settings(&self.remembered.borrow().version, self.plan.profile().installed);
+        let mut settings = next.flags.settings(
+            &self.remembered.borrow().version,
+            self.plan.profile().installed,
+            next.replaces_hung(),
+        );
         settings.profile.stop_first |= !next.flags.overlap && self.releases.values().any(Loaded::has_volumes);
         let given = &next.flags.instance.version;
         let is_unrecorded = self.assignment.as_ref().is_some_and(|it| it.version.is_empty());

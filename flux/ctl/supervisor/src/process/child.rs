@@ -29,6 +29,7 @@ use crate::capture::{Origin, Output};
 use crate::process::family::{Family, MARK, Member};
 use crate::process::stop::Stop;
 use crate::process::terminal;
+use crate::settings::flags::REPLACE_HUNG_VARIABLE;
 use crate::settings::prepare;
 use crate::state::inheritance;
 use crate::system::processes::{self, Process};
@@ -46,7 +47,8 @@ const SYSTEMD_VARIABLES: [&str; 7] = [
 ];
 
 /// What the packaged unit tells the supervisor.
-const UNIT_VARIABLES: [&str; 4] = ["FLUX_RESTART", "FLUX_INSTALLED", prepare::SOCKET_VARIABLE, VARIABLE];
+const UNIT_VARIABLES: [&str; 5] =
+    ["FLUX_RESTART", "FLUX_INSTALLED", REPLACE_HUNG_VARIABLE, prepare::SOCKET_VARIABLE, VARIABLE];
 
 /// The pause between two looks at the remaining processes during a stop. It grows to ten times this.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

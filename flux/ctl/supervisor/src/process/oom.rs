@@ -39,6 +39,11 @@ impl Rank {
         self.on_trial.take().into_iter().flatten().for_each(|main| self.set(main, serving_score()));
     }
 
+    /// Ranks one copy like a release on trial, or again like one that serves.
+    pub fn set_expendable(&self, main: Pid, is_expendable: bool) {
+        self.set(main, if is_expendable { SCORE_MAX } else { serving_score() });
+    }
+
     /// Later children inherit the score. A process that has exited or changed its user keeps its own.
     fn set(&self, main: Pid, score: i32) {
         let write = |pid: Pid| _ = fs::write(format!("/proc/{pid}/oom_score_adj"), score.to_string());

@@ -1,12 +1,13 @@
 //! The command line of `run`.
 
 use std::ffi::OsString;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use flux_client::{DRAIN_MIN, Instance, check_version};
-use flux_plan::Settings;
+use flux_plan::{HangPolicy, Settings};
 use flux_probe::{Kind, key};
 use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
 use flux_records::follow::Profile;
@@ -22,6 +23,13 @@ const FIRST_START_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The default of `--ready-after`.
 const READY_AFTER: Duration = Duration::from_secs(5);
+
+/// If this variable is 1, copies that can overlap are replaced after [`HANG_TIME`]. `install` sets it.
+pub const REPLACE_HUNG_VARIABLE: &str = "FLUX_REPLACE_HUNG";
+const HANG_TIME: Duration = Duration::from_secs(30);
+
+/// The limits of `--replace-hung`. A copy counts as failing only after the first.
+const HANG_TIMES: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_hours(24);
 
 /// The limit of `--copies`. Each copy costs the supervisor a registration and a buffer for its output.
 pub(crate) const COPIES_MAX: u32 = 32;
@@ -68,6 +76,10 @@ pub struct Run {
     /// registryctl exits with the program [default: no].
     #[arg(long, value_name = "WHEN", env = "FLUX_RESTART", value_parser = restart)]
     restart: Option<bool>,
+    /// Replace a copy that has neither responded to a health check nor completed a request for this long, or `off`. Copies
+    /// that cannot overlap are replaced only with this flag [default: 30s after `install`, otherwise off].
+    #[arg(long, value_name = "DURATION", value_parser = replace_hung)]
+    replace_hung: Option<ReplaceHung>,
     /// A shell command, such as a migration, that one host runs in the new version before each deploy. It also runs
     /// before the service's first start. If it fails, so does the deploy.
     #[arg(long, value_name = "COMMAND", value_parser = shell_line)]
@@ -236,8 +248,13 @@ impl Run {
         self.ready_after.unwrap_or(READY_AFTER)
     }
 
-    /// Returns what the plan depends on. `last_version` stands in for `--version`.
-    pub(crate) fn settings(&self, last_version: &str, installed: bool) -> Settings {
+    /// Returns whether [`REPLACE_HUNG_VARIABLE`] makes a difference.
+    pub fn takes_hang_default(&self) -> bool {
+        self.replace_hung.is_none() && self.overlaps() && !self.is_worker()
+    }
+
+    /// Returns what the plan depends on. `last_version` stands in for `--version`, and `replaces_hung` for `--replace-hung`.
+    pub(crate) fn settings(&self, last_version: &str, installed: bool, replaces_hung: bool) -> Settings {
         let version =
             [self.instance.version.as_str(), last_version].into_iter().find(|it| check_version(it).is_ok());
         let profile = Profile {
@@ -250,7 +267,13 @@ impl Run {
             before_deploy: self.before_deploy.is_some(),
             stop_first: self.stop_first,
         };
-        Settings { profile, restarts: self.restarts() }
+        let hang_policy = match self.replace_hung {
+            Some(ReplaceHung::After(after)) => Some(HangPolicy { after, is_explicit: true }),
+            Some(ReplaceHung::Off) => None,
+            None => replaces_hung.then_some(HangPolicy { after: HANG_TIME, is_explicit: false }),
+        };
+        let has_fixed_port = !matches!(self.port(), Some(Port::Auto | Port::None));
+        Settings { profile, restarts: self.restarts(), has_fixed_port, hang_policy }
     }
 
     pub(crate) fn stop_signal(&self) -> Signal {
@@ -326,6 +349,12 @@ impl Run {
                 "a program with a port is ready when it is healthy",
             );
         }
+        if matches!(self.replace_hung, Some(ReplaceHung::After(_))) && self.is_worker() {
+            return usage(
+                "--port none cannot be used with --replace-hung",
+                "a worker has no health check; remove --replace-hung",
+            );
+        }
         let has_version = self.follow || !version.is_empty() || self.version_file.is_some();
         if self.before_deploy.as_ref().is_some_and(|line| line.contains("{version}")) && !has_version {
             return usage("--before-deploy needs a version", "give --follow, --version or --version-file");
@@ -384,6 +413,20 @@ pub(crate) enum Pull {
     Always,
     Missing,
     Never,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum ReplaceHung {
+    After(Duration),
+    Off,
+}
+
+fn replace_hung(text: &str) -> Result<ReplaceHung, &'static str> {
+    if ["off", "no", "never"].iter().any(|word| text.eq_ignore_ascii_case(word)) {
+        return Ok(ReplaceHung::Off);
+    }
+    let time = duration(text).ok().filter(|time| HANG_TIMES.contains(time));
+    time.map(ReplaceHung::After).ok_or("expected off, or a duration from 10s to 24h")
 }
 
 fn port(text: &str) -> Result<Port, &'static str> {

@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use self::level_9::{Inference, InferredOrder};
 
-/// The metadata keys that a registration may need besides the copy's own: the claim, and two marks.
-const RESERVED_KEYS: usize = 3;
+/// The metadata keys that a registration may need besides the copy's own: the claim, and three marks.
+const RESERVED_KEYS: usize = 4;
 
 /// The part of a slot that outlasts the supervisor.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

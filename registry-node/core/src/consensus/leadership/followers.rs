@@ -1,6 +1,9 @@
 //! What the leader knows about its followers: which of them respond, and which have caught up.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 use openraft::{RaftMetrics, async_runtime::watch::WatchReceiver};
 
@@ -47,4 +50,13 @@ pub fn answering(node: &Node, metrics: &RaftMetrics<Types>) -> BTreeSet<u64> {
     let stores =
         |id: &u64| links.get(id).and_then(|link| link.report.as_ref()).is_none_or(|it| !it.has_hung_disk);
     fresh.map(|(id, _)| id).filter(stores).chain([node.id()]).collect()
+}
+
+/// Returns the time since each node last responded to this leader, which includes itself.
+pub fn silences(node: &Node) -> BTreeMap<u64, Duration> {
+    let metrics = node.raft().metrics();
+    let metrics = metrics.borrow_watched();
+    let heard = metrics.heartbeat.iter().flatten().filter_map(|(id, acked)| acked.map(|at| (*id, at)));
+    let others = heard.map(|(id, at)| (id, openraft::Instant::elapsed(&at.into_inner())));
+    others.chain([(node.id(), Duration::ZERO)]).collect()
 }

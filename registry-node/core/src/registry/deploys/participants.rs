@@ -62,12 +62,20 @@ impl Registry {
         let (ownership, former) = self.current_ownership(core, &id).await?;
         self.may_act("join", &id, ownership, former.as_ref())?;
         let guarded = ownership.needs_guard().then(|| id.clone());
-        let command = match core.place(&name, source).filter(|_| service.is_none()) {
+        let place = core.place(&name, source).filter(|_| service.is_none());
+        let host = (place == Some(Place::Host)).then(|| name.clone());
+        let command = match place {
             Some(place) => Command::JoinAt { id, name, place },
             None => Command::Join { id, name, service },
         };
         match self.propose_for(core, command, Caller { repeats: true, ..caller }, guarded).await? {
-            Effect { revision, outcome: Outcome::Joined } => Ok(core.answer_at(revision, ())),
+            Effect { revision, outcome: Outcome::Joined } => {
+                if let Some(host) = host {
+                    // The join must not depend on this. A host that is on the roster is listed with its role anyway.
+                    let _ = Box::pin(self.record_balancer_role(core, &host, &Caller::default())).await;
+                }
+                Ok(core.answer_at(revision, ()))
+            }
             _ => {
                 let what = format!(
                     "participants: the roster holds at most {PARTICIPANTS_MAX}; remove unused ones with `registryctl \
@@ -102,7 +110,19 @@ impl Registry {
                 }
             }
         }
+        let host = match &command {
+            Command::Leave { id } => core.watchable.read(|catalog| match catalog.roster().get(id) {
+                Some(participant) => participant.is_of_host().then(|| participant.name.clone()),
+                // An operator names the host if its balancer has no entry.
+                None => self.identity().allows_all(Role::Operate).then(|| id.clone()),
+            }),
+            _ => None,
+        };
+        let author = Caller { by: caller.by.clone(), why: caller.why.clone(), ..Caller::default() };
         let Effect { revision, outcome } = self.propose_for(core, command, caller, guarded).await?;
+        if let Some(name) = host.filter(|name| core.has_host(name)) {
+            Box::pin(self.record_balancer_role(core, &name, &author)).await?;
+        }
         Ok(core.answer_at(revision, matches!(outcome, Outcome::Left { found: true } | Outcome::Joined)))
     }
 

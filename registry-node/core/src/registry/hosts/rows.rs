@@ -52,6 +52,9 @@ pub struct HostRow {
     pub cluster_id: String,
     /// The identity that created its invitation.
     pub invited_by: Option<String>,
+    /// Whether an operator has removed its balancer from the roster, and none has joined since.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_balancer_removed: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]

@@ -64,7 +64,7 @@ impl<'a> Opinions<'a> {
                 Standing::Out
             };
         }
-        if is_critical || self.doubted.contains(&spec.id) {
+        if is_critical || spec.own_failure().is_some() || self.doubted.contains(&spec.id) {
             match self.tracker.readiness(record) {
                 Readiness::Unhealthy(why) => return Standing::Unhealthy(why),
                 Readiness::Unsure(_) => return Standing::Unsure,

@@ -45,8 +45,10 @@ impl World {
 
     /// Starts a supervisor, in place of the one that the host had.
     pub(super) fn boot(&mut self, name: &'static str, profile: &Profile) {
-        let plan =
-            plan::HostPlan::new(Settings { profile: profile.clone(), restarts: true }, &profile.version);
+        let plan = plan::HostPlan::new(
+            Settings { profile: profile.clone(), restarts: true, ..Settings::default() },
+            &profile.version,
+        );
         self.supervisors
             .insert(name, Supervisor { id: format!("{name}{}", self.seq), plan, ..Supervisor::default() });
     }
@@ -131,7 +133,9 @@ impl World {
                 });
                 return host.plan.kept(*id, "edge".to_owned());
             }
-            Action::Stop { id, .. } | Action::Release(id) => (*id, format!("stop {}", host.versions[id])),
+            Action::Stop { id, .. } | Action::Dismiss { id, .. } | Action::Release(id) => {
+                (*id, format!("stop {}", host.versions[id]))
+            }
             Action::Resume(id) => (*id, format!("keep {}", host.versions[id])),
             Action::AbortCommand => {
                 host.fails.append(&mut host.hangs);

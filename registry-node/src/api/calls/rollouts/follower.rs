@@ -3,8 +3,8 @@
 use flux_records::{
     PinnedImage, ReleaseId,
     follow::{
-        Assignment, CopyReport, CopyState, ENTRIES_MAX, Orders, Profile, Report, Task, TaskKind, TaskReport,
-        TaskState,
+        Assignment, CopyReport, CopyState, ENTRIES_MAX, HealthReport, Orders, Profile, Report, Task,
+        TaskKind, TaskReport, TaskState,
     },
 };
 use proto::registry::v1 as pb;
@@ -36,6 +36,9 @@ pub(super) fn report(request: pb::FollowRequest) -> Result<FollowerReport, Inval
         image,
         next_image,
         restarts,
+        health: request.health.into_iter().map(health_report).collect(),
+        hang_ms: request.hang_ms,
+        hung_copies: request.hung_copies,
         digests: request.digests.map(|it| flux_records::Digests {
             key: it.key,
             flags: it.flags,
@@ -64,6 +67,10 @@ fn copy(from: pb::FollowerCopy) -> Result<CopyReport, Invalid> {
     let mut copy = CopyReport::new(&from.version, state).detail(from.detail);
     (copy.others, copy.generation) = (from.others, from.generation);
     Ok(copy)
+}
+
+fn health_report(from: pb::FollowerHealth) -> HealthReport {
+    HealthReport { id: from.id, failure: Some(from.failure).filter(|failure| !failure.is_empty()) }
 }
 
 fn task_report(from: pb::FollowerTaskReport) -> Result<TaskReport, Invalid> {
@@ -114,6 +121,8 @@ fn orders(from: Orders) -> pb::FollowerOrders {
     to.recorded = Some(from.recorded).filter(|it| *it != ReleaseId::default()).map(release);
     (to.next, to.renews, to.is_paused) = (from.next.map(release), from.renews, from.is_paused);
     (to.checks_first, to.aborted_task) = (from.checks_first, from.aborted_task);
+    to.working = from.working;
+    to.stalled = from.stalled;
     to
 }
 

@@ -110,7 +110,7 @@ fn state(report: &ParticipantReport, found: State, reason: &str) -> pb::RouteSta
 }
 
 /// Returns whether the participant is a balancer that is not lost.
-fn is_present(report: &ParticipantReport) -> bool {
+pub fn is_present(report: &ParticipantReport) -> bool {
     report.status.service.is_none() && report.status.state != barriers::State::Lost
 }
 

@@ -76,6 +76,11 @@ impl Forms {
         self.current.clone().unwrap_or_default()
     }
 
+    /// Returns the forms of the routes that were read last.
+    pub fn latest(&self) -> Vec<Form> {
+        collect(&self.instance, &self.given, &self.listed.borrow())
+    }
+
     /// Reads the routes again, and returns those that forward a GET, each with its first host and path.
     pub async fn routes(&self, client: &Client) -> Vec<Route> {
         let listed = match within(client, LAST_READ_WAIT, client.routes(Some(&self.instance.service))).await {

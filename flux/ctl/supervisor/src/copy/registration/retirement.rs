@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
-use flux_client::internal::{lengthen, retire};
+use flux_client::internal::{lengthen, response_timeout, retire};
 use flux_client::{BarrierOutcome, BarrierReport, Code};
+use flux_plan::Dismissal;
+use flux_records::deadline::DrainDeadline;
 use flux_session::output::caveats;
 use tokio::time::{sleep, timeout};
 
@@ -48,6 +50,8 @@ pub(crate) struct Drain {
     pub holds_requests: bool,
     /// Whether the copy keeps serving for as long as the registry cannot confirm the drain.
     pub awaits_registry: bool,
+    /// Set if no one has asked for the stop. The requests then have their whole response timeout, whatever the deadline is.
+    pub dismissal: Option<Dismissal>,
 }
 
 impl CopyRegistration<'_, '_> {
@@ -61,7 +65,11 @@ impl CopyRegistration<'_, '_> {
         self.slot.inference.leave(&self.session.client, &self.instance.id).await;
     }
 
-    pub async fn drain(&mut self, Drain { force, holds_requests, awaits_registry }: Drain) -> Drained {
+    pub async fn drain(
+        &mut self,
+        Drain { force, holds_requests, awaits_registry, dismissal }: Drain,
+    ) -> Drained {
+        self.is_hung = dismissal == Some(Dismissal::Hung);
         // The copy may be serving, and the drain needs a record of its own.
         if matches!(self.relation, Relation::Predecessor | Relation::Lapsed) {
             let _ = timeout(SUCCESSOR_WAIT, Box::pin(self.register())).await; // a failure is reported below
@@ -79,8 +87,22 @@ impl CopyRegistration<'_, '_> {
         let progress = |report: &BarrierReport| self.progress(&report.to_string());
         let limit = if holds_requests { HELD_DRAIN_MAX } else { Duration::MAX };
         let times = (self.launch.flags.deadline(), limit);
-        let (result, deadline) =
-            Box::pin(retire(&self.session.client, registration, times, force, &progress)).await;
+        let client = &self.session.client;
+        let (mut result, mut deadline) =
+            Box::pin(retire(client, registration, times, force, &progress)).await;
+        if dismissal.is_some()
+            && result.as_ref().is_ok_and(|report| report.outcome == BarrierOutcome::TimedOut)
+        {
+            // The balancers report only the timeouts that exceed the default deadline.
+            let longest = Box::pin(response_timeout(client, &self.instance.service))
+                .await
+                .max(DrainDeadline::default().duration());
+            if longest > deadline {
+                let rest = DrainDeadline(Some(longest - deadline));
+                result = Box::pin(retire(client, registration, (rest, limit), force, &progress)).await.0;
+                deadline = longest;
+            }
+        }
         result.iter().flat_map(caveats).for_each(|caveat| self.log(&caveat));
         let is_complete = result.as_ref().is_ok_and(|report| report.is_confirmed() && report.lost.is_empty());
         let id = &self.instance.id;
@@ -136,6 +158,11 @@ impl CopyRegistration<'_, '_> {
 
     pub async fn deregister(&mut self) {
         self.settle().await;
+        if let Some(reg_rev) = self.reg_rev().filter(|_| self.is_hung) {
+            // This gives the history the reason. The call below repeats it, and reports a failure.
+            let client = self.session.client.because("replaced, because it hung");
+            let _ = Box::pin(client.deregister(&self.instance.id, Some(reg_rev))).await;
+        }
         if let Some(registration) = self.registration()
             && let Err(error) = registration.deregister().await
         {

@@ -105,21 +105,33 @@ impl<'a, 's> Server<'a, 's> {
         let (check, record) = (Some(self.check.clone()), Some(self.entry.record.clone()));
         let identity = Identity { name, port, check, record, running: Rc::downgrade(running) };
         context.send(Event::Healthy(Rc::new(identity)));
-        match role {
-            _ if is_ready => {}
-            Role::First => Box::pin(self.become_ready(replica)).await?,
-            Role::Replacement | Role::Reload => Box::pin(self.become_ready_by(end, limit)).await?,
+        let check = self.check.clone();
+        let keep_ready = async {
+            match role {
+                _ if is_ready => {}
+                Role::First => Box::pin(self.become_ready(replica)).await?,
+                Role::Replacement | Role::Reload | Role::Substitute => {
+                    Box::pin(self.become_ready_by(end, limit)).await?
+                }
+            }
+            replica.rank_substitute(&**running, false);
+            context.send(Event::Ready(self.entry.resting.get()));
+            Ok(Box::pin(self.entry.keep()).await)
+        };
+        tokio::select! {
+            biased;
+            never = Box::pin(check.monitor(|health| context.send(Event::Checked(health)))) => Ok(never),
+            result = keep_ready => result,
         }
-        context.send(Event::Ready(self.entry.resting.get()));
-        Ok(Box::pin(self.entry.keep()).await)
     }
 
-    /// Learns again how an adopted copy takes requests, which a deploy's checks need. Only the balancers judge its health.
+    /// Learns again how an adopted copy takes requests, which its further checks need.
     /// Returns whether it still has its registration.
     async fn recall(&mut self) -> bool {
         let check = Rc::get_mut(&mut self.check).expect("it is not shared yet");
-        let _ = check.run(Instant::now()).await;
-        check.finish();
+        if check.run(Instant::now()).await.is_ok() {
+            check.finish();
+        }
         self.entry.confirm_adoption().await
     }
 

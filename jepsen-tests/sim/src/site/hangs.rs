@@ -1,0 +1,100 @@
+//! Copies that stop responding, and the rule Replaced.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep, timeout};
+
+use super::truth::{Condition, RECONNECT_TIME, Replica, Site};
+
+const POLL: Duration = Duration::from_millis(100);
+
+/// By this time a hung copy has exited: its silence, a slow start, the substitute's hold, the drain and the stop.
+const REPLACEMENT_TIME: Duration = Duration::from_secs(60);
+
+/// Waits until `copy` has none of the `conditions`, or has exited.
+pub async fn wait_while(copy: &Replica, conditions: &[Condition]) {
+    while conditions.contains(&copy.condition.get()) && !copy.exited.is_cancelled() {
+        sleep(POLL).await;
+    }
+}
+
+fn set_condition(site: &Site, copy: &Replica, condition: Condition) {
+    if copy.exited.is_cancelled() {
+        return;
+    }
+    site.note(copy.unit.party, &format!("{} is {condition:?}", copy.id));
+    copy.condition.set(condition);
+    let is_hung = condition == Condition::Hung;
+    if let Some(listener) = site.listeners.lock().expect("mutex poisoned").get_mut(&copy.address) {
+        listener.is_hung = is_hung;
+    }
+    if is_hung {
+        copy.place().serves.take();
+    }
+}
+
+/// Returns the copies of the first service, which is never a worker.
+fn servers(site: &Site) -> Vec<Rc<Replica>> {
+    let is_server = |copy: &&Rc<Replica>| Rc::ptr_eq(&copy.unit.service, &site.services[0]);
+    site.copies.borrow().iter().filter(is_server).cloned().collect()
+}
+
+/// Lets one copy at a time hang and recover, until the calm. The other rules judge what the supervisor does about it.
+pub async fn come_and_go(site: Rc<Site>) {
+    while site.pause(500..10_000).await {
+        let Some(copy) = site.rng.borrow_mut().choice(servers(&site)) else { continue };
+        site.count("copies hung");
+        set_condition(&site, &copy, Condition::Hung);
+        copy.unit
+            .faults
+            .during(async { _ = copy.exited.run_until_cancelled(site.pause(5_000..55_000)).await })
+            .await;
+        set_condition(&site, &copy, Condition::Sound);
+    }
+}
+
+/// Replaced: in a site at rest, a hung copy is replaced. One that completes requests is not, nor one whose substitute hangs too.
+pub async fn judge_one(site: Rc<Site>) {
+    sleep(RECONNECT_TIME).await;
+    let copy = site.pick(&servers(&site));
+    let service = &copy.unit.service;
+    site.count("hangs judged");
+    if site.one_in(3) && !copy.is_broken() {
+        set_condition(&site, &copy, Condition::Busy);
+        check_spared(&site, "it completes requests").await;
+    } else if site.one_in(2) && !service.stops_first {
+        service.condition.set(Condition::Hung);
+        servers(&site).iter().for_each(|copy| set_condition(&site, copy, Condition::Hung));
+        copy.unit.faults.during(check_spared(&site, "no substitute responds")).await;
+    } else {
+        set_condition(&site, &copy, Condition::Hung);
+        copy.unit.faults.during(check_replaced(&site, &copy)).await;
+    }
+    service.condition.take();
+    servers(&site).iter().for_each(|copy| set_condition(&site, copy, Condition::Sound));
+}
+
+async fn check_replaced(site: &Site, copy: &Replica) {
+    if timeout(REPLACEMENT_TIME, copy.exited.cancelled()).await.is_err() {
+        site.checker.violated(format!("Replaced: {} still hangs after {REPLACEMENT_TIME:?}", copy.id));
+    }
+}
+
+async fn check_spared(site: &Site, reason: &str) {
+    let copies = servers(site);
+    let end = Instant::now() + REPLACEMENT_TIME;
+    while Instant::now() < end {
+        for copy in &copies {
+            if copy.is_signalled.get() {
+                return site.checker.violated(format!("Replaced: {} is stopped, although {reason}", copy.id));
+            }
+            if site.copies_of(&copy.unit).len() > copy.unit.slots.len() + 1 {
+                return site
+                    .checker
+                    .violated(format!("Replaced: the host of {} runs two extra copies", copy.id));
+            }
+        }
+        sleep(POLL).await;
+    }
+}
