@@ -10,8 +10,8 @@ use futures_util::future::LocalBoxFuture;
 use crate::config::differences;
 use crate::membership::{init, invite, join, recover, remove, reset};
 use crate::network::{address, ports, refresh};
-use crate::servers::{internal, reloaded};
-use crate::{backup, float, remote_server, service, upgrade};
+use crate::servers::{internal, libraries, reloaded};
+use crate::{backup, float, heartbeat, remote_server, service, upgrade};
 
 #[derive(Debug, Subcommand)]
 #[allow(missing_docs, reason = "clap would put doc comments in the help")]
@@ -62,6 +62,9 @@ pub enum HostsCommand {
     /// Let this host's balancer take a floating address whenever its holder fails.
     #[command(after_help = float::HELP)]
     Float(float::Float),
+    /// Let this node request a monitor's URL every minute, for as long as `doctor` finds no problem.
+    #[command(after_help = heartbeat::HELP)]
+    Heartbeat(heartbeat::Heartbeat),
     /// Retire a host, dead or alive: remove its node, balancer and instances, and revoke its tokens and invitations.
     Remove(remove::Remove),
     /// Revoke an invitation. Exits with 3 if there is no such invitation.
@@ -121,6 +124,8 @@ pub fn examine<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Result<Vec<Ho
     Box::pin(async move {
         let layout = &Layout::new(session.root)?;
         let outdated = differences::outdated(layout).await.into_iter();
+        let outdated =
+            outdated.chain(libraries::outdated_units(layout).await).chain(heartbeat::examine(layout).await);
         let of_host = outdated.map(|(message, remedy)| HostFinding::warning(message, remedy));
         let of_host = of_host.chain(Box::pin(float::examine(layout)).await);
         Ok(of_host.chain(Box::pin(service::findings::examine(layout)).await).collect())
@@ -154,6 +159,9 @@ pub fn run<'a>(
             }
             Command::Hosts { command: Some(HostsCommand::Float(flags)) } => {
                 Box::pin(float::run(session, layout, flags)).await
+            }
+            Command::Hosts { command: Some(HostsCommand::Heartbeat(flags)) } => {
+                Box::pin(heartbeat::run(session, layout, flags)).await
             }
             Command::Hosts { command: Some(HostsCommand::Guard(flags)) } => match flags.check_token {
                 true => Box::pin(float::check_token(session, layout)).await,

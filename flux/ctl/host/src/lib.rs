@@ -7,6 +7,7 @@
 //! | `service` | `install`, `uninstall` and `exec` |
 //! | `upgrade`, `backup` | Upgrades, backups and restores |
 //! | `network`, `float` | A host's address and ports, and the floating address |
+//! | `heartbeat` | The requests that tell a monitor that the site is well |
 //! | `remote`, `remote_server` | `--on` and `--upload`, and the command that serves them on a host |
 //! | `servers` | The units of the node and the balancer |
 //! | `config` | The contents of a host's files |
@@ -23,6 +24,8 @@ mod command;
 mod config;
 #[cfg(target_os = "linux")]
 mod float;
+#[cfg(target_os = "linux")]
+mod heartbeat;
 #[cfg(target_os = "linux")]
 mod membership;
 #[cfg(target_os = "linux")]

@@ -21,6 +21,7 @@ pub(crate) mod releases;
 mod ssh;
 mod upload;
 
+use std::io::{self, BufRead, Read};
 use std::path::PathBuf;
 
 use clap::Args;
@@ -38,6 +39,9 @@ use serde_json::{Value, json};
 
 use self::protocol::{Inspection, Request, Sent, VARIABLES_SOURCE};
 use self::ssh::Scope;
+
+/// The longest URL of a heartbeat.
+pub(crate) const URL_BYTES_MAX: usize = 2_048;
 
 // The flag as the help of a command shows it.
 #[derive(Debug, Args)]
@@ -71,6 +75,7 @@ enum Kind<'a> {
     Uninstall(&'a str),
     Upgrade,
     Float,
+    Heartbeat,
 }
 
 impl<'a> Kind<'a> {
@@ -86,6 +91,7 @@ impl<'a> Kind<'a> {
             ["install", service, ..] if !service.starts_with('-') => Ok(Kind::Install(service)),
             ["uninstall", service, ..] if !service.starts_with('-') => Ok(Kind::Uninstall(service)),
             ["upgrade", ..] => Ok(Kind::Upgrade),
+            ["hosts", "heartbeat", ..] => Ok(Kind::Heartbeat),
             ["hosts", ..] => Ok(Kind::Float),
             _ => usage(
                 "with --on, the service's name must follow the command",
@@ -107,6 +113,7 @@ impl<'a> Kind<'a> {
             Kind::Uninstall(service) => host.installed.iter().any(|it| it == service),
             Kind::Upgrade => true,
             Kind::Float => has_role(host, "balancer"),
+            Kind::Heartbeat => has_role(host, "node"),
         }
     }
 }
@@ -115,6 +122,10 @@ impl<'a> Kind<'a> {
 pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFuture<'a, Result<(), CliError>> {
     Box::pin(async move {
         let (kind, mut sent) = (Kind::of(&flags.words)?, flags.variables()?);
+        let mut words = flags.words.clone();
+        if let (Kind::Heartbeat, Some(dash)) = (kind, words.iter_mut().find(|word| *word == "-")) {
+            *dash = read_url().await?;
+        }
         let all = host_list::fetch_brief(session)
             .await
             .map_err(|error| CliError::call("cannot list the hosts", error))?;
@@ -142,7 +153,7 @@ pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFutu
                     .await?;
             }
         }
-        let request = Request::Run { words: flags.words.clone(), is_json: session.output.json, sent };
+        let request = Request::Run { words, is_json: session.output.json, sent };
         for (position, mut connection) in connections.into_iter().enumerate() {
             match connection.ask::<String>(session, &request).await {
                 Ok(output) => print(session, &chosen[position].name, &output)?,
@@ -205,6 +216,17 @@ fn choose(
         }
     }
     Ok(chosen)
+}
+
+/// Reads the URL of `hosts heartbeat -` from standard input.
+pub(crate) async fn read_url() -> Result<String, CliError> {
+    let read = tokio::task::spawn_blocking(|| {
+        let mut line = Vec::new();
+        io::stdin().lock().take(URL_BYTES_MAX as u64 + 8).read_until(b'\n', &mut line)?;
+        flux_input::file::text(&line)
+    });
+    let line = read.await.unwrap_or_else(|error| Err(error.into()));
+    line.map_err(|error| CliError::Other(format!("cannot read the URL from standard input: {error}")))
 }
 
 fn new_key() -> Result<String, CliError> {

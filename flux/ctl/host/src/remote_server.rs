@@ -146,9 +146,11 @@ fn parse(words: &[String], parser: Parser) -> Result<Command, CliError> {
             command @ (Command::Install(_)
             | Command::Uninstall(_)
             | Command::Upgrade(_)
-            | Command::Hosts { command: Some(HostsCommand::Float(_)) }),
+            | Command::Hosts { command: Some(HostsCommand::Float(_) | HostsCommand::Heartbeat(_)) }),
         ) => Ok(command),
-        _ => Err(usage("only install, uninstall, upgrade and `hosts float` take --on".to_owned())),
+        _ => Err(usage(
+            "only install, uninstall, upgrade, `hosts float` and `hosts heartbeat` take --on".to_owned(),
+        )),
     }
 }
 

@@ -2,6 +2,7 @@
 
 pub(crate) mod checks;
 pub(crate) mod internal;
+pub(crate) mod libraries;
 pub(crate) mod reloaded;
 pub(crate) mod running;
 pub(crate) mod start;

@@ -24,7 +24,7 @@ use super::config::new_settings;
 use super::config::record::{NODE, Record, is_name};
 use super::servers::running::State;
 use super::servers::turn::{self, Obstacle, Turns, wait};
-use super::servers::{checks, start};
+use super::servers::{checks, libraries, start};
 use super::service::restart::Restarts;
 use super::service::upkeep;
 use super::system::changes::Changes;
@@ -49,7 +49,7 @@ pub struct Upgrade {
     /// new program has refused to take it over.
     #[arg(long)]
     force: bool,
-    /// Add the settings that `init` and `join` now write to the balancer's file. Otherwise the command only names them.
+    /// Add the settings that `init`, `join` and `install` now write. Otherwise the command only names them.
     #[arg(long)]
     add_settings: bool,
     #[command(flatten)]
@@ -105,7 +105,12 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     let result = result.and_then(|()| metrics::enable(session, layout, &mut changes, &record));
     let result =
         result.and_then(|()| new_settings::offer(session, layout, &mut changes, &record, flags.add_settings));
+    let result =
+        result.and_then(|()| upkeep::offer_hang_default(session, layout, &mut changes, flags.add_settings));
     changes.end(session, result).await?;
+    for (message, remedy) in libraries::outdated_units(layout).await {
+        session.log(&format!("warning: {message}; {remedy}"));
+    }
     report(session, &units)
 }
 

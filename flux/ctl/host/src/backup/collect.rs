@@ -25,7 +25,9 @@ use crate::config::shared::Shared;
 use crate::service;
 
 /// The private key, and what a restore makes anew. Copies with a longer name are left out too.
-const LEFT_OUT: [&str; 11] = [
+const LEFT_OUT: [&str; 12] = [
+    // A restore that is only a rehearsal must not vouch for the real site.
+    layout::HEARTBEAT_URL,
     crate::float::DIRECTORY,
     layout::BACKUP_KEY,
     layout::RESTORE_PROGRESS,

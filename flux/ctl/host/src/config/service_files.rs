@@ -7,7 +7,7 @@ use flux_session::CliError;
 use flux_session::host::layout::{self, Layout};
 use flux_session::host::secret;
 use flux_session::registry::digests::{self, Setup};
-use flux_supervisor::port_reference;
+use flux_supervisor::{REPLACE_HUNG_VARIABLE, port_reference};
 
 use crate::system::unit_syntax::assignments;
 
@@ -32,7 +32,7 @@ Delegate=yes
 
 /// Returns whether `install` sets the variable in the environment file.
 pub(crate) fn is_own_variable(name: &str) -> bool {
-    matches!(name, "COMMAND" | "OPTIONS" | digests::VARIABLE)
+    matches!(name, "COMMAND" | "OPTIONS" | digests::VARIABLE | REPLACE_HUNG_VARIABLE)
 }
 
 /// Removes the differences between environment files that have no effect.
@@ -88,6 +88,11 @@ pub(crate) fn checksum_line(user_part: &str, variables: &str) -> String {
 /// Adds the supervisor's key to the result of [`env_file`].
 pub(crate) fn with_digests(text: &str, setup: &Setup) -> String {
     text.replacen(END, &format!("{}={}\n{END}", digests::VARIABLE, env_value(&setup.text())), 1)
+}
+
+/// Has the supervisor replace hung copies. An older one ignores the variable, whereas it would refuse a flag.
+pub(crate) fn with_hang_default(text: &str) -> String {
+    normalised(text).replacen(END, &format!("{REPLACE_HUNG_VARIABLE}=1\n{END}"), 1)
 }
 
 /// Returns `text` as a value in an environment file.

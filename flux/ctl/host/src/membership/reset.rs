@@ -32,6 +32,7 @@ const DELETED: &[&str] = &[
     layout::NODE_KEY,
     layout::ROOT_TOKEN,
     layout::SEED,
+    layout::HEARTBEAT_URL,
     layout::BALANCER_TOKEN,
     layout::ADMIN_TOKEN,
     layout::SEALING_KEY,
@@ -105,7 +106,13 @@ async fn reset(
     stop(
         session,
         layout,
-        &["flux-refresh.timer", "flux-backup.timer", "flux-balancer.socket", "flux-balancer"],
+        &[
+            "flux-refresh.timer",
+            "flux-backup.timer",
+            start::HEARTBEAT_TIMER,
+            "flux-balancer.socket",
+            "flux-balancer",
+        ],
     )
     .await?;
     failpoint::reach("reset-stopped");

@@ -15,7 +15,7 @@ use super::{OnHosts, choose, originals};
 /// The most private files that a warning names.
 const NAMED_MAX: usize = 5;
 
-/// Sends `directory` as `version` to the hosts that have a placement, or to those of them that `on` names.
+/// Sends `directory` as `version` to the hosts that have a placement and are not off, or to those of them that `on` names.
 pub(crate) async fn for_deploy(
     session: &Session<'_>,
     service: &str,
@@ -31,9 +31,9 @@ pub(crate) async fn for_deploy(
     let mut all: Vec<_> =
         known.into_iter().filter(|host| host.installed.iter().any(|it| it == service)).collect();
     if all.is_empty() {
-        all.extend(placements.value.into_iter().map(|placement| {
+        all.extend(placements.value.iter().map(|placement| {
             let mut host = wire::Host::default();
-            host.address = placement.host;
+            host.address.clone_from(&placement.host);
             host
         }));
     }
@@ -41,7 +41,22 @@ pub(crate) async fn for_deploy(
         let hint = format!("first run `registryctl install {service}` with --on all and --upload");
         return Err(CliError::NotFound { what: format!("no host runs {service}"), hint });
     }
-    let chosen = if on.is_empty() { all } else { choose(&all, on, |_| true)? };
+    let states = host_list::states(session).await;
+    let is_off = |host: &wire::Host| match states.iter().find(|status| status.name == host.name) {
+        Some(status) => status.state() == wire::host_status::State::Off,
+        // The token may not list the hosts.
+        None => placements.value.iter().any(|placement| placement.host == host.address && placement.off),
+    };
+    let everywhere = ["all".to_owned()];
+    let chosen = choose(&all, if on.is_empty() { &everywhere } else { on }, |host| !is_off(host))?;
+    if chosen.is_empty() {
+        let what = format!("every host of {service} is drained and off");
+        return Err(CliError::Refused { what, hint: "start one of them, and repeat the command".to_owned() });
+    }
+    for host in all.iter().filter(|host| is_off(host) && !chosen.contains(host)) {
+        let name = if host.name.is_empty() { &host.address } else { &host.name };
+        session.log(&format!("warning: {name} is drained and off, so it does not get {version}; repeat this command once it is back"));
+    }
     let mut packed = pack(session, directory, &[]).await?;
     for mut connection in Box::pin(ssh::connect_all(session, &chosen, Scope::Uploads)).await? {
         store(session, &mut connection, Place::Service(service.to_owned()), version, &mut packed).await?;

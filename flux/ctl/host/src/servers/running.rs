@@ -7,6 +7,7 @@ use std::{fs, io};
 use flux_session::{CliError, Session};
 use nix::time::{ClockId, clock_gettime};
 
+use super::libraries;
 use super::turn::{Obstacle, wait};
 use crate::system::{journal, units};
 
@@ -40,10 +41,11 @@ impl State {
     }
 }
 
-/// Returns whether the process `pid` runs `/usr/bin/PROGRAM`.
+/// Returns whether the process `pid` runs `/usr/bin/PROGRAM`, with the installed libraries.
 pub(crate) fn is_installed(pid: &str, program: &str) -> io::Result<bool> {
     let identity = |path: String| fs::metadata(path).map(|file| (file.dev(), file.ino()));
-    Ok(identity(format!("/proc/{pid}/exe"))? == identity(format!("/usr/bin/{program}"))?)
+    Ok(identity(format!("/proc/{pid}/exe"))? == identity(format!("/usr/bin/{program}"))?
+        && libraries::replaced_file(pid).is_none())
 }
 
 /// Returns the state of `unit` once it is not starting, stopping or reloading, and has either recovered from a crash or

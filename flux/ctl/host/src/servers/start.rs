@@ -15,6 +15,7 @@ const NODE_UNIT: &str = "flux-registry";
 const BALANCER_UNIT: &str = "flux-balancer";
 const SOCKET_UNIT: &str = "flux-balancer.socket";
 const TIMER_UNIT: &str = "flux-refresh.timer";
+pub(crate) const HEARTBEAT_TIMER: &str = "flux-heartbeat.timer";
 pub(crate) const BACKUP_TIMER: &str = "flux-backup.timer";
 
 /// How long a running server may take to appear in the cluster.

@@ -19,7 +19,7 @@ use super::sandbox::{Sandbox, SandboxFlags};
 use super::unit::Files;
 use super::{Service, hints, interruptible, volumes};
 use crate::config::record::{Record, is_name};
-use crate::config::service_files::{env_file, follows, with_digests};
+use crate::config::service_files::{env_file, follows, with_digests, with_hang_default};
 use crate::remote::On;
 use crate::remote::protocol::{Inspection, Sent, VARIABLES_SOURCE};
 use crate::remote::releases::Releases;
@@ -267,11 +267,12 @@ impl Service<'_> {
         flags.take_variables_from(variables.as_ref().map(|_| layout.shown(&self.variables)));
         let copy = variables.as_deref().unwrap_or_default();
         let env = env_file(&flags.command, !has_image, &flags.options(), &own_lines, copy);
+        let env = setup.map(|setup| with_digests(&env, &setup)).unwrap_or(env);
         Ok(Files {
             shares_host: given.share_host,
             grants: &given.grant,
             ignores_lost: given.ignore_lost_balancers,
-            env: setup.map(|setup| with_digests(&env, &setup)).unwrap_or(env),
+            env: if run.takes_hang_default() { with_hang_default(&env) } else { env },
             host: self.host_for(&run.instance).await,
             flags,
             variables,
