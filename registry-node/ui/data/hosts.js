@@ -5,9 +5,10 @@ import { call, unlessUnsupported } from "./api.js";
 import { administersCluster, readsServices } from "./grants.js";
 import { session } from "./session.js";
 
-const INTERVAL_MS = 10_000;
+const INTERVAL_MS = 5000;
 
-/** @typedef {{ name: string, address: string, roles?: string[], nodeId?: string, joinedAtMs?: string }} Host */
+/** @typedef {{ name: string, state?: "UP" | "DEGRADED" | "DOWN" | "DRAINED" | "OFF", silent?: string }} HostStatus */
+/** @typedef {HostStatus & { address: string, roles?: string[], nodeId?: string, joinedAtMs?: string }} Host */
 /** @typedef {{ id: string, name?: string, stopped?: boolean, absentMs?: string }} AbsentBalancer */
 
 /**
@@ -18,7 +19,9 @@ export const pollHosts = () => session.polls.get("hosts", { everyMs: INTERVAL_MS
 
 async function loadHosts() {
   if (!readsServices(session.identity)) return [];
-  return (await unlessUnsupported(call(`hosts?brief=${!administersCluster(session.identity)}`)))?.hosts ?? [];
+  /** @type {{ hosts?: Host[], states?: HostStatus[] }} */
+  const { hosts = [], states = [] } = await unlessUnsupported(call(`hosts?brief=${!administersCluster(session.identity)}&states=true`)) ?? {};
+  return hosts.map((host) => ({ ...host, ...states.find(({ name }) => name === host.name) }));
 }
 
 /**

@@ -2,6 +2,7 @@
 
 /** @import { Child } from "../dom.js" */
 /** @import { Host } from "../data/hosts.js" */
+/** @import { Drain } from "../data/pauses.js" */
 /** @import { Polled } from "../data/polls.js" */
 /** @import { ClusterNode, Participant } from "../data/types.js" */
 /** @import { Nodes } from "./nodes.js" */
@@ -44,6 +45,18 @@ const runsNode = (host, { member }) => hasNode(host) && (host.nodeId ? member.id
 const runsBalancer = (host, { name }) => name === host.name && hasBalancer(host);
 
 /**
+ * @param {Host} host
+ * @param {Drain | undefined} drain Undefined also if the token may not read it.
+ */
+function hostState({ state, silent }, drain) {
+  if (state === "OFF") return [pill("warn", "off"), " ", drainedState(drain)];
+  if (drain || state === "DRAINED") return drainedState(drain);
+  if (state === "DOWN") return pill("bad", "down");
+  if (state === "DEGRADED") return [pill("warn", "degraded"), note("no report from ", text(silent))];
+  return state === "UP" ? pill("good", "up") : dim("unknown");
+}
+
+/**
  * @param {Host[]} hosts
  * @param {Nodes} cluster
  * @param {Participant[] | undefined} balancers Undefined while they are unknown.
@@ -66,6 +79,7 @@ export function hostsCards(hosts, cluster, balancers, sources) {
       const node = nodeOf(host);
       return [text(host.name), node && ownNodeTag(node, cluster.header), note(text(host.address)), note(text(host.roles?.join(", ")))];
     } },
+    { title: "State", cell: (host) => hostState(host, drains?.get(host.name)) },
     { title: "Node", cell(host) {
       const node = nodeOf(host);
       if (node) return nodeState(node, cluster.silent);
@@ -86,7 +100,6 @@ export function hostsCards(hosts, cluster, balancers, sources) {
       const backup = backups.data?.find((one) => one.host === host.name);
       return backup ? backupState(backup, host) : dim("unknown");
     } },
-    seesAll && { title: "Drain", cell: (host) => (isDrained(host) ? drainedState(drains?.get(host.name)) : dim(drains ? "in service" : "unknown")) },
     offersTransfer(cluster) && { title: "Actions", kind: "end", cell(host) {
       const node = nodeOf(host);
       return node && drains && !isDrained(host) && makeLeaderButton(node);
@@ -101,7 +114,7 @@ export function hostsCards(hosts, cluster, balancers, sources) {
     card("Hosts", null,
       whenLoaded({ data: sorted, at, error }, () => paged(sorted, "host", (page) =>
         h("div", { key: "hosts", class: "hosts" }, table(page, ({ name }) => name, columns.filter((column) => column !== false))))),
-      !seesAll && empty("To see drains and floating addresses, sign in with a token that has the grant ", code("read"), " for all services.")),
+      !seesAll && empty("To see floating addresses and the reasons for drains, sign in with a token that has the grant ", code("read"), " for all services.")),
     otherNodes.length > 0 && card("Nodes without a host", null, nodesTable(otherNodes, cluster)),
     otherBalancers.length > 0 && card("Balancers without a host", null, balancersTable(otherBalancers)),
   ];

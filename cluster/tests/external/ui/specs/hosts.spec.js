@@ -16,7 +16,7 @@ test("one table shows each host's node, balancer and drain", async ({ page, host
   await expect(hostCell(page, "beta", "Balancer")).toHaveText("not joined");
   await expect(hostCell(page, "delta", "Node")).toHaveText("–");
   await expect(page.getByRole("table")).toHaveCount(1);
-  await expect(page.getByRole("columnheader")).toHaveText(["Host", "Node", "Balancer", "Backup", "Drain", "Actions"]);
+  await expect(page.getByRole("columnheader")).toHaveText(["Host", "State", "Node", "Balancer", "Backup", "Actions"]);
 
   const balancer = await hosts.startBalancer("beta");
   await expect(hostCell(page, "beta", "Balancer")).toHaveText(/^connected/);
@@ -26,16 +26,16 @@ test("one table shows each host's node, balancer and drain", async ({ page, host
 
   await expect(button(page, "Make leader: beta")).toBeVisible();
   await hosts.writeDrain("beta", { state: "drained", by: HOSTILE, why: HOSTILE, atMs: Date.UTC(2020, 5, 15, 12) });
-  await expect(hostCell(page, "beta", "Drain")).toContainText(`drainedby ${escaped(HOSTILE)} · `);
-  await expect(hostCell(page, "beta", "Drain").locator("time")).toContainText("Jun 2020");
-  await expect(hostCell(page, "beta", "Drain").locator("q")).toHaveText(escaped(HOSTILE));
-  await expect(hostCell(page, "alpha", "Drain")).toHaveText("in service");
+  await expect(hostCell(page, "beta", "State")).toContainText(`drainedby ${escaped(HOSTILE)} · `);
+  await expect(hostCell(page, "beta", "State").locator("time")).toContainText("Jun 2020");
+  await expect(hostCell(page, "beta", "State").locator("q")).toHaveText(escaped(HOSTILE));
+  await expect(hostCell(page, "alpha", "State")).toHaveText("up");
   await expect(button(page, "Make leader: beta")).toBeHidden();
   await checkAccessibility(page, "hosts");
 
   // A resumed host keeps its row for a while.
   await hosts.writeDrain("beta", { state: { awaiting: ["web"] } });
-  await expect(hostCell(page, "beta", "Drain")).toHaveText("in service");
+  await expect(hostCell(page, "beta", "State")).toHaveText("degradedno report from its balancer");
   await button(page, "Make leader: beta").click();
   await expect(page.getByRole("dialog")).toContainText("Transfer leadership to beta?");
 
@@ -44,6 +44,23 @@ test("one table shows each host's node, balancer and drain", async ({ page, host
   await hosts.signIn(page, "cluster", "read");
   await expect(hostCell(page, "beta", "Node")).toHaveText(/^follower/);
   await expect(page.getByRole("table")).toHaveCount(1);
+});
+
+test("a host whose programs are all silent is down, until a drain declares that it is off", async ({ page, hosts }) => {
+  await hosts.join("beta", "balancer");
+  await hosts.startBalancer("alpha");
+  const balancer = await hosts.startBalancer("beta");
+  await hosts.signIn(page, "cluster", "read");
+  await expect(hostCell(page, "beta", "State")).toHaveText("up");
+
+  balancer.kill("SIGKILL");
+  await expect(hostCell(page, "beta", "State")).toHaveText("down", { timeout: 30_000 });
+  await expect(region(page, "Outages")).toContainText("The host beta is down.");
+  await checkAccessibility(page, "host-down");
+
+  await hosts.writeDrain("beta", { state: "drained" });
+  await expect(hostCell(page, "beta", "State")).toHaveText("off drained");
+  await expect(region(page, "Outages")).toBeHidden();
 });
 
 test("alarms, and nodes and balancers without a host, stay visible", async ({ page, hosts }) => {
@@ -108,8 +125,8 @@ test("a service and its instances name a drained host, and the command that resu
 
   // The node does not show this token the drain, but the instances reveal it.
   await hosts.signIn(page, "cluster", "operate:web");
-  await expect(region(page, "Hosts")).toContainText("To see drains and floating addresses");
-  await expect(page.getByRole("columnheader")).toHaveText(["Host", "Node", "Balancer", "Backup"]);
+  await expect(region(page, "Hosts")).toContainText("To see floating addresses and the reasons for drains");
+  await expect(page.getByRole("columnheader")).toHaveText(["Host", "State", "Node", "Balancer", "Backup"]);
   await open(page, hosts, "services/web");
   await expect(hostRow(page, "web")).toContainText(`web${web}drained`);
   await follow(row(region(page, "Instances"), web).getByRole("link"));
