@@ -2,6 +2,26 @@
 groups:
   - name: flux
     rules:
+      # The nodes and balancers of the drained hosts that may be rebooting. The range bridges a change of leader.
+      - record: instance:flux_may_be_absent
+        expr: label_replace(up{job=~"registry|balancer"}, "address", "$1", "instance", `\[?(.*?)]?:\d+`) and on (address) max_over_time(registry_host_may_be_absent{job="registry"}[1m]) == 1
+
+      - alert: HostDown
+        expr: max by (host) (registry_host_down{job="registry"}) == 1 unless on (host) registry_host_may_be_absent == 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Host {{ $labels.host }} is down.
+          runbook: docs/reference/alerts.md#host-down
+
+      - alert: DrainedHostOff
+        expr: max by (host) (registry_host_down{job="registry"}) == 1 and on (host) registry_host_may_be_absent == 1
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: The drained host {{ $labels.host }} has been off for 10 minutes.
+          runbook: docs/reference/alerts.md#host-down
+
       - alert: RegistryQuorumLost
         expr: max by (job) (registry_ready{job="registry"}) == 0 or max by (job) (up{job="registry"}) == 0
         for: 30s
@@ -11,7 +31,7 @@ groups:
           runbook: docs/reference/alerts.md#lost-quorum
 
       - alert: RegistryNodeDown
-        expr: up{job="registry"} == 0 or registry_ready{job="registry"} == 0
+        expr: (up{job="registry"} == 0 or registry_ready{job="registry"} == 0) unless on (instance) instance:flux_may_be_absent
         for: 2m
         labels: { severity: warning }
         annotations:
@@ -112,7 +132,7 @@ groups:
           runbook: docs/reference/alerts.md#mass-expiry
 
       - alert: BalancerDown
-        expr: up{job="balancer"} == 0
+        expr: up{job="balancer"} == 0 unless on (instance) instance:flux_may_be_absent
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -167,9 +187,17 @@ groups:
           summary: No host holds the floating address {{ $labels.address }}.
           runbook: docs/reference/alerts.md#floating-address-without-a-holder
 
+      - alert: FloatingAddressBroken
+        expr: balancer_floating_address_broken{job="balancer"} == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The host of balancer {{ $labels.instance }} cannot take over the floating address {{ $labels.address }}.
+          runbook: docs/reference/alerts.md#floating-address-without-a-holder
+
       # The range bridges a change of leader, and the moments in which a crashing program is ready.
       - alert: ServiceLacksCopies
-        expr: max by (service, host) (max_over_time(registry_placement_failing{job="registry"}[1m])) == 1
+        expr: max by (service, host) (max_over_time(registry_placement_failing{job="registry"}[1m])) == 1 unless on (host) label_replace(registry_host_may_be_absent == 1, "host", "$1", "address", "(.*)")
         for: 2m
         labels: { severity: warning }
         annotations:

@@ -381,3 +381,55 @@ tests:
             exp_annotations:
               summary: Host h1 has made no backup for 36 hours.
               runbook: docs/reference/alerts.md#old-or-failed-backup
+
+  - name: a drained host may be absent for 30 minutes
+    interval: 1m
+    input_series:
+      - { series: 'registry_host_down{job="registry", instance="n1", host="b"}', values: '1x40' }
+      - { series: 'registry_host_may_be_absent{job="registry", instance="n1", host="b", address="10.0.0.2"}', values: '1x29 0x10' }
+      - { series: 'registry_host_may_be_absent{job="registry", instance="n1", host="b", address="fd00::2"}', values: '1x29 0x10' }
+      - { series: 'up{job="registry", instance="[fd00::2]:8081"}', values: '0x40' }
+      - { series: 'up{job="balancer", instance="10.0.0.2:8062"}', values: '0x40' }
+      - { series: 'registry_placement_failing{job="registry", instance="n1", service="web", host="10.0.0.2"}', values: '1x40' }
+    alert_rule_test:
+      - { alertname: DrainedHostOff, eval_time: 9m, exp_alerts: [] }
+      - { alertname: HostDown, eval_time: 29m, exp_alerts: [] }
+      - { alertname: RegistryNodeDown, eval_time: 29m, exp_alerts: [] }
+      - { alertname: BalancerDown, eval_time: 29m, exp_alerts: [] }
+      - { alertname: ServiceLacksCopies, eval_time: 29m, exp_alerts: [] }
+      - alertname: DrainedHostOff
+        eval_time: 29m
+        exp_alerts:
+          - exp_labels: { host: b, severity: warning }
+            exp_annotations:
+              summary: The drained host b has been off for 10 minutes.
+              runbook: docs/reference/alerts.md#host-down
+      - { alertname: DrainedHostOff, eval_time: 33m, exp_alerts: [] }
+      - alertname: HostDown
+        eval_time: 33m
+        exp_alerts:
+          - exp_labels: { host: b, severity: critical }
+            exp_annotations:
+              summary: Host b is down.
+              runbook: docs/reference/alerts.md#host-down
+      - alertname: BalancerDown
+        eval_time: 33m
+        exp_alerts:
+          - exp_labels: { job: balancer, instance: "10.0.0.2:8062", severity: critical }
+            exp_annotations:
+              summary: Balancer 10.0.0.2:8062 does not respond to scrapes.
+              runbook: docs/reference/alerts.md#balancer-down
+
+  - name: a host that does not hold the floating address could not take it over
+    interval: 1m
+    input_series:
+      - { series: 'balancer_floating_address_broken{job="balancer", instance="b2", address="203.0.113.10"}', values: '0 1x10' }
+    alert_rule_test:
+      - { alertname: FloatingAddressBroken, eval_time: 4m, exp_alerts: [] }
+      - alertname: FloatingAddressBroken
+        eval_time: 7m
+        exp_alerts:
+          - exp_labels: { job: balancer, instance: b2, address: 203.0.113.10, severity: warning }
+            exp_annotations:
+              summary: The host of balancer b2 cannot take over the floating address 203.0.113.10.
+              runbook: docs/reference/alerts.md#floating-address-without-a-holder

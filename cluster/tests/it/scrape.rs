@@ -80,7 +80,7 @@ pub fn needs_security(metric: &str) -> bool {
 
 /// Returns whether only a cluster from `init` must have this metric. The `hosts` tests check those.
 pub fn needs_hosts(metric: &str) -> bool {
-    metric.starts_with("registry_host_backup_")
+    metric.starts_with("registry_host_")
 }
 
 /// Returns the metrics that the dashboard and the alert rules read.
@@ -88,7 +88,9 @@ pub fn monitored_metrics() -> BTreeSet<String> {
     let mut found = Vec::new();
     expressions(&serde_json::from_str(DASHBOARD).expect("valid JSON"), &mut found);
     expressions(&serde_saphyr::from_str(ALERTS).expect("valid YAML"), &mut found);
-    found.iter().flat_map(|expression| promql::metrics(expression)).filter(|name| name != "up").collect()
+    // Prometheus itself creates `up` and the recorded series.
+    let is_exported = |name: &String| name != "up" && !name.contains(':');
+    found.iter().flat_map(|expression| promql::metrics(expression)).filter(is_exported).collect()
 }
 
 /// Returns the actual URL of the listener whose default address is `target`.

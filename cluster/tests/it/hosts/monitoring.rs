@@ -48,7 +48,7 @@ fn one_token_scrapes_every_balancer() {
         curl.args(["--oauth2-bearer", first.read("p/flux/registry.token").trim()]);
         let metrics = Outcome::of(curl.arg(format!("https://{}:8081/metrics", first.address))).await.ok().out;
         for metric in monitored_metrics().iter().filter(|metric| needs_hosts(metric)) {
-            assert!(metrics.contains(&format!("{metric}{{host=\"second\"}} ")), "{metric}: {metrics}");
+            assert!(metrics.contains(&format!("{metric}{{host=\"second\"")), "{metric}: {metrics}");
         }
 
         let targets = [first.address, second.address].map(|address| format!("{address}:8062"));

@@ -12,7 +12,7 @@ fn alerts_are_current() {
     let file: Value = serde_saphyr::from_str(RULES).expect("valid YAML");
     let list = |value: &Value| value.as_array().expect("a list").clone();
     let rules = list(&file["groups"]).into_iter().flat_map(|group| list(&group["rules"]));
-    let rows = rules.map(|rule| {
+    let rows = rules.filter(|rule| rule["record"].is_null()).map(|rule| {
         let text = |pointer| rule.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
         let anchor = text("/annotations/runbook").strip_prefix("docs/reference/alerts.md");
         [

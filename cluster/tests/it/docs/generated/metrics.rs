@@ -66,8 +66,9 @@ fn metrics_are_current() {
         }
     });
     // These have a series for each host that has joined, and this cluster has none.
-    for (_, metric) in metrics.iter_mut().filter(|(name, _)| name.starts_with("registry_host_backup_")) {
+    for (name, metric) in metrics.iter_mut().filter(|(name, _)| name.starts_with("registry_host_")) {
         metric.labels.insert("host".into());
+        metric.labels.extend((name == "registry_host_may_be_absent").then(|| "address".into()));
     }
     let blocks = TABLES.map(|(title, prefixes, _)| {
         let own = metrics.iter().filter(|(name, _)| prefixes.iter().any(|prefix| name.starts_with(prefix)));
