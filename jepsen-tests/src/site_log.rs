@@ -120,6 +120,8 @@ pub(crate) struct Process {
     pub ended: Option<u64>,
     /// Whether it ended because its release or its variables are broken, or because of a fatal request.
     pub has_crashed: bool,
+    /// When a fault has suspended it.
+    pub hung: Option<u64>,
 }
 
 impl Process {

@@ -21,6 +21,9 @@ pub(crate) use commands::{
 };
 pub(crate) use faults::Planned;
 
+/// The time in which a supervisor finds a hung copy, starts its substitute, drains it and kills it.
+const HANG_MAX: Duration = Duration::from_mins(2);
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Plan {
     pub layout: Layout,
@@ -30,6 +33,8 @@ pub(crate) struct Plan {
     pub operators: Vec<Vec<Step>>,
     /// The periods in which the operator begins no outage, because a fault would prolong it.
     pub cautious: Vec<Range<Duration>>,
+    /// A fault that follows all others, and after which the operator does nothing. Its time counts from then.
+    pub unattended: Option<Planned>,
 }
 
 impl Plan {
@@ -53,7 +58,14 @@ pub(crate) fn plan(seed: u64, limit: Duration) -> Plan {
     let is_cautious = rng(seed, "caution").u8(..8) > 0;
     let cautious =
         if is_cautious { faults.iter().filter_map(Planned::obstruction).collect() } else { Vec::new() };
-    Plan { layout, faults, operators, cautious }
+    let mut plan = Plan { layout, faults, operators, cautious, unattended: None };
+    let staying = (1..=plan.layout.hosts).find(|host| Some(*host) != plan.leaving_host());
+    plan.unattended = staying.filter(|_| seed.is_multiple_of(3)).map(|host| Planned {
+        effect: Effect::HangCopy(host),
+        during: Duration::ZERO..HANG_MAX,
+        aims_at_leader: false,
+    });
+    plan
 }
 
 fn layout(seed: u64) -> Layout {

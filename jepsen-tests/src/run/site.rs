@@ -163,7 +163,12 @@ async fn drive(site: &Site<'_>, plan: &Plan, settings: &Settings) -> anyhow::Res
         site.log.with(|log| log.settled = Some(now));
         try_join_all(Service::SUPERVISED.map(async |service| ctl::invoke(site, &closing(service)).await))
             .await?;
-        Box::pin(survey::settle(site)).await?;
+        if Box::pin(survey::settle(site)).await?
+            && let Some(fault) = &plan.unattended
+        {
+            Box::pin(nemesis.inject(site.log.now(), fault)).await?;
+            Box::pin(survey::settle(site)).await?;
+        }
     }
     stop_load.cancel();
     join_workers(clients).await

@@ -24,6 +24,8 @@ pub(crate) enum Effect {
     Freeze(Role),
     /// The copies of a service on one host are killed.
     KillCopies(Service, Host),
+    /// One copy of `web` on this host is suspended for good. The fault ends when it has been replaced and has exited.
+    HangCopy(Host),
     /// Every fsync blocks.
     HungDisk(Role),
     FullDisk(Host),
@@ -101,6 +103,7 @@ impl Effect {
             Self::Crash(_) => "kill",
             Self::Freeze(_) => "pause",
             Self::KillCopies(..) => "kill-copies",
+            Self::HangCopy(_) => "hang-copy",
             Self::HungDisk(_) => "hang-sync",
             Self::FullDisk(_) => "full",
             Self::Rewind { .. } => "rewind",
@@ -128,7 +131,10 @@ impl Effect {
             Self::Crash(roles) | Self::Rewind { roles, .. } => roles.clone(),
             Self::Freeze(role) | Self::HungDisk(role) | Self::ExpiredToken(role) => vec![*role],
             Self::CallerExit => vec![Role::Caller],
-            Self::KillCopies(_, host) | Self::StopCopy(host) | Self::ReusePorts(host) => {
+            Self::KillCopies(_, host)
+            | Self::HangCopy(host)
+            | Self::StopCopy(host)
+            | Self::ReusePorts(host) => {
                 vec![Role::Services(*host)]
             }
             Self::FullDisk(host) => roles_of(*host, true),
@@ -182,6 +188,7 @@ impl Effect {
         match self {
             Self::Links(_, links) => links.iter().any(|(from, to)| matters(*from) && matters(*to)),
             Self::KillCopies(..)
+            | Self::HangCopy(_)
             | Self::FatalRequest(..)
             | Self::Upgrade(_)
             | Self::StopCopy(_)
@@ -208,6 +215,7 @@ impl Effect {
             }
             Self::Stranger(it) => Self::Stranger(host(*it)),
             Self::KillCopies(..)
+            | Self::HangCopy(_)
             | Self::ExpiredToken(_)
             | Self::FatalRequest(..)
             | Self::Restart(_)

@@ -77,7 +77,10 @@ pub(crate) fn unfounded_problems<'a>(log: &SiteLog, diagnosis: &'a Diagnosis) ->
 }
 
 fn missing_balancer(log: &SiteLog, during: &Range<u64>) -> Option<String> {
-    let mut down = log.faults.iter().filter_map(|fault| known_down(log, fault, during));
+    // `balancers remove` declares that the host is not meant to have one.
+    let unintended =
+        log.faults.iter().filter(|fault| !matches!(fault.effect, Effect::Wipe { is_removed: true, .. }));
+    let mut down = unintended.filter_map(|fault| known_down(log, fault, during));
     let host = down.find(|host| !may_be_out_of_service(log, *host, during.clone()))?;
     Some(format!("{} was down, and its host was not drained", Role::Balancer(host)))
 }

@@ -16,6 +16,8 @@ use crate::site_log::{
 
 /// The time until a crashed copy is replaced: the supervisor's longest delay, a slow start and a health check.
 const REPLACEMENT: u64 = 20 * SECOND;
+/// The time until the substitute of a hung copy serves.
+const SUBSTITUTION: u64 = 60 * SECOND;
 /// The time until health checks have noticed that a link is cut, or that it works again.
 const DETECTION: u64 = 20 * SECOND;
 /// The time that a balancer may take from its last response to its exit, in which it leaves the roster and saves its state.
@@ -33,6 +35,7 @@ pub(super) fn excuse(log: &SiteLog, request: &Request, service: Service) -> Opti
         _ if request.ending == Ending::Foreign => {
             may_reach_reused_port(log, request).then_some(Excuse::PortReused)
         }
+        _ if log.copies.iter().any(|copy| failure.follows_hang_of(copy)) => Some(Excuse::CopyHung),
         _ if request.via == Role::Caller => failure.excuse_for_call(),
         (Some(200), _) => failure.excuse_for_cut(),
         (Some(401), Some(session)) => failure.may_have_moved(session).then_some(Excuse::SessionMoved),
@@ -520,6 +523,15 @@ impl Failure<'_> {
             _ => 0,
         };
         in_the_way.map(delay).sum()
+    }
+
+    fn follows_hang_of(&self, copy: &Process) -> bool {
+        let Some(hung) = copy.hung.filter(|_| copy.service == self.service) else { return false };
+        let is_other =
+            |other: &Process| other != copy && other.service == self.service && other.runs_at(hung);
+        let has_choice = self.log.copies.iter().any(is_other);
+        overlap(&(hung..hung + if has_choice { DETECTION } else { SUBSTITUTION }), &self.request.during)
+            && self.log.copy_of(self.request).is_none_or(|receiver| receiver == copy)
     }
 
     fn is_open_at_crash_of(&self, copy: &Process) -> bool {

@@ -49,6 +49,7 @@ pub(crate) fn differences(log: &SiteLog, survey: &Survey) -> Vec<String> {
         }
         for copy in copies().filter(|copy| copy.version != *standby || copy.version == *version) {
             match survey.instances.iter().find(|instance| is_record(instance, copy)) {
+                _ if copy.hung.is_some() => found.push(format!("{copy} still hangs")),
                 _ if copy.version != *version => found.push(format!("{copy} is still running")),
                 Some(instance) if instance.is_up => {}
                 Some(_) => found.push(format!("{copy} is not up")),

@@ -54,6 +54,7 @@ impl Site {
             started,
             ended: None,
             has_crashed: false,
+            hung: None,
         };
         self.0.copies.push(copy);
         self
@@ -297,6 +298,17 @@ fn crash_of_a_copy_excuses_a_post_and_the_wait_for_its_replacement() {
     crashed.cut(22..60, Role::Balancer(1), Role::Node(1)).failed(50).gives("CopyCrashed");
     Site::new().stop(WEB_1, 20).failed(25).gives("Served");
     Site::new().fault(20..21, Effect::KillCopies(Web, 1)).stop(WEB_1, 20).failed(25).gives("CopyCrashed");
+}
+
+#[test]
+fn hang_excuses_failures_until_another_copy_must_serve() {
+    let mut site = Site::new();
+    site.0.copies[WEB_1].hung = Some(20 * SECOND);
+    site.clone().failed(25).gives("CopyHung");
+    site.clone().failed(25).delivered(25, WEB_2).gives("Served");
+    site.clone().failed(45).gives("Served");
+    site.clone().stop(WEB_2, 10).failed(45).gives("CopyHung");
+    site.stop(WEB_2, 10).failed(85).gives("Served");
 }
 
 #[test]

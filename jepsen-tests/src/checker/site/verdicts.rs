@@ -20,6 +20,8 @@ pub enum Excuse {
     /// A copy crashed with a request that cannot be repeated, or the balancer or caller has no other copy and cannot
     /// know the replacement yet.
     CopyCrashed,
+    /// A copy hangs, and health checks cannot have moved the traffic away, or no other copy can be ready yet.
+    CopyHung,
     /// The caller picked a copy that had just crashed, or crashed with the request. The SDK repeats no request.
     PickCrashed,
     /// The balancer crashed, and has not served the service since.

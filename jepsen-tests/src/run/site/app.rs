@@ -70,6 +70,7 @@ pub async fn serve(args: &Args) -> anyhow::Result<()> {
         started: 0,
         ended: None,
         has_crashed: false,
+        hung: None,
     };
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, me.port)).await?;
     let mut harness = TcpStream::connect(args.harness).await?;

@@ -18,7 +18,7 @@ use crate::history::{Phase, Target};
 use crate::plan::links::Rule;
 use crate::plan::machines::Machine;
 use crate::plan::site::Planned;
-use crate::site_log::{Action, Damage, Departure, Effect, Fault, Host, HostState, NEVER, Role};
+use crate::site_log::{Action, Damage, Departure, Effect, Fault, Host, HostState, NEVER, Role, Service};
 
 /// A link that loses large packets still passes those of this size, which include every heartbeat.
 const SMALL_PACKET_BYTES: usize = 1_200;
@@ -130,6 +130,19 @@ impl<'a> Nemesis<'a> {
                     pid.signal(Signal::SIGKILL);
                 }
             }),
+            Effect::HangCopy(host) => {
+                let now = site.log.now();
+                let pid = site.log.with(|log| {
+                    let mut copies = log.copies.iter_mut();
+                    let copy = copies
+                        .rfind(|copy| (copy.service, copy.host, copy.ended) == (Service::Web, *host, None))?;
+                    copy.hung = Some(now);
+                    Pid::of(copy.pid)
+                });
+                let pid = pid.context("the host runs no copy")?;
+                pid.signal(Signal::SIGSTOP);
+                pid.wait_exit(Duration::from_nanos(end.saturating_sub(now))).await;
+            }
             Effect::FatalRequest(host, kind) => drop(Visit::new(site, *host, *kind).make().await),
             Effect::Restart(host) => processes.restart(Role::Balancer(*host)).await?,
             Effect::Upgrade(host) => processes.upgrade(Role::Balancer(*host)).await?,
