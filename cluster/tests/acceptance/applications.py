@@ -53,7 +53,8 @@ def express_release(hosts: list[Machine], service: str, version: str, code: str 
 
 def express_command(service: str, flags: str = "") -> str:
     release = f"--version v1 --directory '/srv/{service}/{{version}}'"
-    return f"registryctl install {service} --route {domain(service)} {release} --health-check tcp {flags} -- npm start"
+    check = "" if "--health-path" in flags else "--health-check tcp"
+    return f"registryctl install {service} --route {domain(service)} {release} {check} {flags} -- npm start"
 
 
 def install_express(world: World, hosts: list[Machine], service: str, flags: str = "") -> None:

@@ -15,12 +15,14 @@ from collections.abc import Callable, Iterable
 
 from machines import Site
 from scenarios import (
+    alarms,
     backups,
     calls,
     containers,
     deploys,
     entry,
     footprint,
+    hangs,
     recovery,
     remote,
     tutorial,
@@ -45,6 +47,8 @@ SEQUENCES = (
     (verdicts.quiet_sites,),
     (variables.syntax, deploys.replace_copies, recovery.release_arrives_late, recovery.node_ends),
     (containers.run_image,),
+    (hangs.all_copies, hangs.database),
+    (hangs.long_request, hangs.overload),
 )
 # These need the machines to themselves.
 LAST = (
@@ -57,6 +61,10 @@ LAST = (
     entry.holder_fails,
     entry.hosts_reboot_in_turn,
     entry.doctor_counts_holders,
+    alarms.url_fails,
+    alarms.routine_work,
+    alarms.service_down,
+    alarms.hosts_down,
     recovery.no_problem_remains,
     backups.full_disk,
     backups.rebuild,

@@ -11,12 +11,13 @@ inside() { systemd-nspawn --quiet --register=no --keep-unit --console=pipe --res
 
 install_packages() {
     local apt=(apt-get -qq -o "Dir=$root" -o APT::Sandbox::User=root)
-    local install=(install -y --no-install-recommends postgresql redis-server docker.io docker-registry nodejs npm python3-venv rsync age time keepalived haproxy sudo)
+    local install=(install -y --no-install-recommends postgresql redis-server docker.io docker-registry nodejs npm python3-venv rsync age time keepalived haproxy sudo
+        prometheus prometheus-alertmanager python3-grpcio)
     "${apt[@]}" update
     "${apt[@]}" -o "Dir::Cache::archives=$root/var/cache/apt/archives" "${install[@]}" --download-only
     inside -E DEBIAN_FRONTEND=noninteractive apt-get -qq -o DPkg::Options::=--force-unsafe-io "${install[@]}"
     inside sh -ec 'apt-get clean; rm -r /var/lib/apt/lists/*'
-    inside systemctl disable postgresql redis-server docker docker.socket containerd docker-registry haproxy
+    inside systemctl disable postgresql redis-server docker docker.socket containerd docker-registry haproxy prometheus prometheus-alertmanager
 }
 
 generate_django_site() {

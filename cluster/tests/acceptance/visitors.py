@@ -30,7 +30,7 @@ class Visitor:
         what = f"{method} {self.domain}{path} at {address}"
         try:
             with contextlib.closing(http.client.HTTPConnection(self.domain)) as connection:
-                connection.sock = self.tls.wrap_socket(socket.create_connection((address, 443), 90), server_hostname=self.domain)
+                connection.sock = self.tls.wrap_socket(socket.create_connection((address, 443), 150), server_hostname=self.domain)
                 connection.request(method, path, body, headers or {})
                 response = connection.getresponse()
                 text = response.read().decode()

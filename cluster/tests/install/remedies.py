@@ -93,7 +93,18 @@ def entry_address(operator: Operator) -> None:
     for host in operator.hosts:
         host.run("rm -f /root/refuse /root/assigned")
     eventually("a later run succeeds", lambda: not any(message in it["message"] for it in findings(operator.first)))
-    operator.holder().run("test -e /root/assigned")
+    holder = operator.holder()
+    holder.run("test -e /root/assigned")
+
+    for host in operator.standbys():
+        host.run("touch /root/refuse")
+    assert "--on-takeover of" in failure(operator.first, f"registryctl hosts drain {holder.name} --deadline 20s")
+    message = f"{operator.holder().name} cannot keep the floating address {ADDRESS}: its --on-takeover has failed"
+    remedy = await_finding(operator.first, message)["remedy"]
+    for host in operator.hosts:
+        host.run("rm -f /root/refuse /root/assigned")
+    operator.holder().run(re.search(r"run `([^`]+)`", remedy)[1] + "; test -e /root/assigned")
+    operator.first.run(f"registryctl hosts drain {holder.name}; registryctl hosts resume {holder.name}")
 
     for host in operator.hosts:
         host.run("systemctl stop flux-float")
@@ -154,7 +165,7 @@ def hosts_and_releases(operator: Operator) -> None:
 
     third.lose_power()
     operator.hosts.remove(third)
-    operator.repair("is lost, and has been silent")
+    operator.repair("host-3 is down")
     assert not [it for it in findings(first) if it["severity"] == "problem"], findings(first)
     eventually("the site serves", lambda: first.output(f"curl -s -m 5 -H 'Host: {SITE}' http://{ADDRESS}/") == "v1")
 

@@ -2,6 +2,7 @@
 //!
 //! `cluster/tests/install` runs the same commands with systemd.
 
+mod absences;
 mod backups;
 mod calls;
 mod certificates;

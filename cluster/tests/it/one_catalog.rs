@@ -3,21 +3,27 @@
 use std::{
     collections::BTreeSet,
     net::{SocketAddr, TcpListener},
+    process::Stdio,
 };
 
 use axum::{Router, routing::get};
-use cluster::Options;
+use cluster::{Cluster, Options};
 use hickory_proto::{
     op::{Message, Query},
     rr::{Name, RData, RecordType},
 };
 use hyper::Method;
+use nix::{
+    sys::signal::{Signal, kill},
+    unistd::Pid,
+};
 use serde_json::{Value, json};
-use tokio::{net::UdpSocket, time::timeout};
+use tokio::{net::UdpSocket, process::Command, time::timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::support::{
-    TIMEOUT, balancers, eventually, get_json, metric_with, options, put, request, rest_urls, with_cluster,
+    EXE, TIMEOUT, balancers, eventually, get_json, metric_with, options, put, request, rest_urls,
+    with_cluster,
 };
 
 /// The ports of instances.
@@ -127,9 +133,8 @@ impl Apis {
     }
 }
 
-#[test]
-fn every_protocol_shares_one_catalog() {
-    let options = Options { nodes: 1, balancers: 1, backends: 0, ..options("one_catalog") };
+fn with_apis(name: &str, test: impl AsyncFnOnce(&Cluster, Apis)) {
+    let options = Options { nodes: 1, balancers: 1, backends: 0, ..options(name) };
     let free = [(); 3].map(|()| TcpListener::bind((options.host, 0)).expect("a free port"));
     let [consul, eureka, dns] = free.map(|listener| listener.local_addr().expect("a bound socket"));
     let node_args = vec![format!("--consul={consul}"), format!("--eureka={eureka}"), format!("--dns={dns}")];
@@ -141,6 +146,53 @@ fn every_protocol_shares_one_catalog() {
             dns,
             balancer: balancers(cluster).remove(0),
         };
+        test(cluster, apis).await;
+    });
+}
+
+#[test]
+fn hung_copy_is_offered_only_while_no_other_passes_and_is_replaced() {
+    with_apis("hung_copy", async |cluster, apis| {
+        let flags = "registryctl run hello --host 127.0.0.1 --port auto --restart always --replace-hung 20s --grace 1s --endpoints";
+        let server = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/deploys/server.py");
+        let mut command = Command::new(EXE);
+        command.args(flags.split(' ')).args([&apis.rest, "--", "python3", server]);
+        command.env("HOST", "127.0.0.1").env("STATE_DIRECTORY", cluster.dir().join("state"));
+        let _supervisor = command.stderr(Stdio::null()).kill_on_drop(true).spawn().expect("the binary runs");
+        let serving =
+            async || send(Method::GET, format!("{}/", apis.balancer), None).await.1.parse::<i32>().ok();
+        let pid = eventually("the copy serves", TIMEOUT, serving).await;
+        let hung = apis.srv_ports().await.pop_first().expect("it is registered");
+        let offers_only = async |port: u16| {
+            for (api, offered) in &apis.offered().await[2..] {
+                assert_eq!(*offered, Ports::from([port]), "{api}");
+            }
+        };
+
+        kill(Pid::from_raw(pid), Signal::SIGSTOP).expect("the process exists");
+        let is_failing = async || apis.ctl(0, "instances -o json").await.contains("flux.failing");
+        eventually("the copy is failing", TIMEOUT, is_failing).await;
+        offers_only(hung).await;
+        let other = backend(true).await;
+        put(&apis.rest, "other", &format!("http://127.0.0.1:{other}"), 3_600_000).await;
+        offers_only(other).await;
+        apis.ctl(0, "deregister other").await;
+
+        let history = format!("history hello-127.0.0.1-{hung}");
+        eventually("the copy is replaced", 2 * TIMEOUT, async || {
+            apis.ctl(0, &history).await.contains("because it hung")
+        })
+        .await;
+        assert!(serving().await.is_some_and(|substitute| substitute != pid));
+        assert!(apis.ctl(0, "services").await.contains("1 replaced"));
+        let metrics = send_ok(Method::GET, format!("{}/metrics", apis.rest), None).await;
+        assert!(metrics.contains(r#"registry_placement_hung_copies{host="127.0.0.1",service="hello"} 1"#));
+    });
+}
+
+#[test]
+fn every_protocol_shares_one_catalog() {
+    with_apis("one_catalog", async |cluster, apis| {
         let Apis { rest, consul, eureka, .. } = &apis;
         let agent =
             async |path: &str, body| send_ok(Method::PUT, format!("{consul}/v1/agent/{path}"), body).await;

@@ -37,6 +37,12 @@ def float_address(world: World) -> None:
     follow(world, "Use a floating address", PAGE)
 
 
+def start_haproxy(computer: Machine) -> None:
+    [config] = re.findall(r"```text\n# haproxy.cfg\n(.*?)```", PAGE.read_text(), re.DOTALL)
+    (computer.root / "etc/haproxy/haproxy.cfg").write_text(config)
+    computer.run("systemctl start haproxy")
+
+
 def holder_fails(world: World) -> None:
     """The second failure happens while the registry has no majority."""
     float_address(world)
@@ -67,9 +73,7 @@ def holder_fails(world: World) -> None:
 def hosts_reboot_in_turn(world: World) -> None:
     float_address(world)
     computer = world.computer
-    [config] = re.findall(r"```text\n# haproxy.cfg\n(.*?)```", PAGE.read_text(), re.DOTALL)
-    (computer.root / "etc/haproxy/haproxy.cfg").write_text(config)
-    computer.run("systemctl start haproxy")
+    start_haproxy(computer)
     direct, proxied, cut = visitor(world, FLOATING), visitor(world, computer.address), []
 
     def visit_directly() -> None:

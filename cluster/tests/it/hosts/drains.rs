@@ -191,7 +191,7 @@ fn drain_finds_instances_by_name_and_only_warns_of_the_last_worker() {
         second.start_named_service("beat");
         eventually("the worker runs", TIMEOUT, async || first.ctl("services").await.out.contains("1/1"))
             .await;
-        first.ctl("register pay --id named --url http://second.invalid:9000 --ttl 5m").await.ok();
+        first.ctl("register pay --id named --url http://SECOND:9000 --ttl 5m").await.ok();
         first.ctl("hosts drain second").await.fails(6, "last ready copy of pay");
 
         first.ctl("register pay --id stray --url http://127.0.0.1:9 --ttl 5m").await.ok();

@@ -1,0 +1,151 @@
+//! A host that is down, a balancer that is given up, and the heartbeats that report on them.
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU16, AtomicUsize, Ordering::SeqCst},
+};
+
+use tokio::{
+    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
+    net::TcpListener,
+};
+
+use super::machine::{Machine, get, text};
+use crate::support::{TIMEOUT, eventually, run};
+
+const SECRET: &str = "7f3a9c";
+
+/// Counts the heartbeats, and responds to them with `status`.
+struct Monitor {
+    url: String,
+    beats: AtomicUsize,
+    status: AtomicU16,
+}
+
+impl Monitor {
+    async fn start() -> Arc<Monitor> {
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
+        let url = format!("http://{}/ping?key={SECRET}", listener.local_addr().expect("it is bound"));
+        let monitor = Arc::new(Monitor { url, beats: 0.into(), status: 200.into() });
+        let own = monitor.clone();
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let mut lines = BufReader::new(stream).lines();
+                while let Some(line) = lines.next_line().await.ok().flatten().filter(|line| !line.is_empty())
+                {
+                    own.beats.fetch_add((line == format!("GET /ping?key={SECRET} HTTP/1.1")).into(), SeqCst);
+                }
+                let response = format!("HTTP/1.1 {} X\r\ncontent-length: 0\r\n\r\n", own.status.load(SeqCst));
+                lines.get_mut().write_all(response.as_bytes()).await.expect("the client waits");
+            }
+        });
+        monitor
+    }
+}
+
+/// Returns a node, and a second host without one. Both serve `web`.
+async fn two_hosts(test: &str) -> (Machine, Machine) {
+    let (mut first, _) = Machine::first(test, "").await;
+    let mut second = Machine::new(test, "second");
+    second.join(&first.invite("--roles balancer,services").await).await.ok();
+    for host in [&mut first, &mut second] {
+        host.install().await;
+        host.start_service();
+        host.start_balancer();
+    }
+    eventually("the balancer serves", TIMEOUT, async || get(second.address).await).await;
+    eventually("both copies run", TIMEOUT, async || first.ctl("services").await.out.contains("2/2")).await;
+    await_state(&first, "up").await;
+    (first, second)
+}
+
+async fn await_state(operator: &Machine, state: &str) {
+    let has_state = async || operator.json("hosts").await["hosts"][1]["state"] == state;
+    eventually(&format!("the second host is {state}"), TIMEOUT, has_state).await;
+}
+
+#[test]
+fn dead_host_is_one_problem_and_stops_the_heartbeats_until_it_is_drained() {
+    run(async {
+        let (first, mut second) = two_hosts("dead").await;
+        let monitor = Monitor::start().await;
+        first.ctl(&format!("hosts heartbeat {}", monitor.url)).await.ok();
+        first.ctl("hosts heartbeat").await.ok();
+
+        second.kill().await;
+        await_state(&first, "down").await;
+        eventually("the balancer is lost", TIMEOUT, async || {
+            first.ctl("balancers").await.out.contains("lost")
+        })
+        .await;
+        let report = first.ctl("doctor").await.out;
+        let problems = Vec::from_iter(report.lines().filter(|line| line.starts_with("PROBLEM")));
+        assert!(matches!(problems[..], [only] if only.contains("second is down")), "{report}");
+        first.ctl("hosts heartbeat").await.fails(6, "second is down");
+        assert_eq!(monitor.beats.load(SeqCst), 2);
+        let deploy = "deploy web v2 --stop-first --hold 1s";
+        first.ctl(deploy).await.fails(4, "second");
+
+        assert!(first.ctl("hosts drain second").await.ok().err.contains("counts as off"));
+        await_state(&first, "off").await;
+        first.ctl(deploy).await.ok();
+        first.ctl("hosts heartbeat").await.ok();
+        assert_eq!(monitor.beats.load(SeqCst), 3);
+        first.ctl("hosts resume second --deadline 1s").await.fails(4, "has missed the deploy of web v2");
+    });
+}
+
+#[test]
+fn host_gives_up_its_balancer_until_one_starts_there_again() {
+    run(async {
+        let (first, mut second) = two_hosts("given_up").await;
+        second.stop_last().await;
+        await_state(&first, "degraded").await;
+        assert_eq!(text(&first.json("hosts").await["hosts"][1]["silent"]), "its balancer");
+        first.ctl("balancers remove second").await.ok();
+        await_state(&first, "up").await;
+        first.ctl("doctor").await.ok();
+
+        second.start_balancer();
+        eventually("the balancer joins", TIMEOUT, async || {
+            first.ctl("balancers").await.out.contains("second")
+        })
+        .await;
+        second.stop_last().await;
+        await_state(&first, "degraded").await;
+
+        // This host's balancer has never run.
+        Machine::new("given_up", "third").join(&first.invite("--roles balancer,services").await).await.ok();
+        first.ctl("balancers remove third").await.ok();
+        first.ctl("balancers remove third").await.fails(3, "no balancer has");
+    });
+}
+
+#[test]
+fn failing_heartbeat_url_is_not_stored_or_shown() {
+    run(async {
+        let (mut first, _) = Machine::first("heartbeat", "").await;
+        first.start_balancer();
+        eventually("there is no problem", TIMEOUT, async || first.ctl("doctor").await.code == 0).await;
+        let monitor = Monitor::start().await;
+        let ctl = async |line: &str| {
+            let outcome = first.ctl(line).await;
+            assert!(!format!("{outcome:?}").contains(SECRET), "{outcome:?}");
+            outcome
+        };
+        let set = format!("hosts heartbeat {}", monitor.url);
+        ctl(&format!("hosts heartbeat monitor.test/{SECRET}")).await.fails(2, "https://");
+        monitor.status.store(404, SeqCst);
+        ctl(&set).await.fails(1, "404");
+        ctl("hosts heartbeat").await.fails(3, "no heartbeat URL");
+
+        monitor.status.store(200, SeqCst);
+        ctl(&set).await.ok();
+        monitor.status.store(500, SeqCst);
+        ctl("hosts heartbeat").await.fails(1, "500");
+        assert!(ctl("doctor").await.ok().out.contains("the last heartbeat of this node has failed"));
+        ctl("hosts heartbeat --remove").await.ok();
+        assert!(!ctl("doctor").await.out.contains("last heartbeat"));
+        ctl("hosts heartbeat").await.fails(3, "no heartbeat URL");
+    });
+}
