@@ -96,6 +96,24 @@ fn dead_host_is_one_problem_and_stops_the_heartbeats_until_it_is_drained() {
 }
 
 #[test]
+fn forgotten_pause_is_a_problem_once_requests_fail() {
+    run(async {
+        let (mut first, _) = Machine::first("forgotten_pause", "").await;
+        first.install().await;
+        first.start_service();
+        first.start_balancer();
+        eventually("the copy runs", TIMEOUT, async || first.ctl("services").await.out.contains("1/1")).await;
+        eventually("there is no problem", TIMEOUT, async || first.ctl("doctor").await.code == 0).await;
+        first.ctl("service pause web --max-hold 1s --wait").await.ok();
+        assert!(first.ctl("doctor").await.ok().out.contains("web is paused"));
+        get(first.address).await.expect_err("the hold ends");
+        eventually("doctor fails", TIMEOUT, async || first.ctl("doctor").await.code == 1).await;
+        first.ctl("service resume web").await.ok();
+        first.ctl("doctor").await.ok();
+    });
+}
+
+#[test]
 fn host_gives_up_its_balancer_until_one_starts_there_again() {
     run(async {
         let (first, mut second) = two_hosts("given_up").await;

@@ -10,6 +10,7 @@ mod history;
 mod hosts;
 mod instances;
 mod key_store;
+mod pauses;
 mod policies;
 mod routes;
 mod seal_keys;
@@ -156,6 +157,7 @@ async fn examine(session: &Session<'_>, unchecked: Severity) -> Vec<Entry> {
                 findings.extend(Box::pin(instances::examine(&session.client, &expired)).await);
                 // If the leader cannot be asked, the check of the balancers says so.
                 findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
+                findings.extend(Box::pin(pauses::examine(&session.client)).await);
                 findings.extend(Box::pin(traffic::examine_overloads(&session.client)).await);
                 findings
                     .extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));
