@@ -9,8 +9,8 @@ use super::model::{
 use super::settled::differences;
 use super::verdicts::Verdicts;
 use crate::site_log::{
-    At, CALLER_NAME, Client, Diagnosis, Effect, Flaw, PRIMARY_HOST, Problem, Request, Role, SECOND, Service,
-    Setting, SiteLog, State,
+    At, CALLER_NAME, Client, Diagnosis, Effect, Fault, Flaw, PRIMARY_HOST, Problem, Request, Role, SECOND,
+    Service, Setting, SiteLog, State,
 };
 
 /// `doctor` must notice failures that have lasted this long.
@@ -77,10 +77,16 @@ pub(crate) fn unfounded_problems<'a>(log: &SiteLog, diagnosis: &'a Diagnosis) ->
 }
 
 fn missing_balancer(log: &SiteLog, during: &Range<u64>) -> Option<String> {
-    // `balancers remove` declares that the host is not meant to have one.
-    let unintended =
-        log.faults.iter().filter(|fault| !matches!(fault.effect, Effect::Wipe { is_removed: true, .. }));
-    let mut down = unintended.filter_map(|fault| known_down(log, fault, during));
+    // Halfway through such a fault, `balancers remove` declares that the host is not meant to have one.
+    let is_given_up = |fault: &Fault| {
+        matches!(fault.effect, Effect::Wipe { is_removed: true, .. })
+            && during.end + PROPAGATION >= fault.during.start.midpoint(fault.during.end)
+    };
+    let mut down = log
+        .faults
+        .iter()
+        .filter(|fault| !is_given_up(fault))
+        .filter_map(|fault| known_down(log, fault, during));
     let host = down.find(|host| !may_be_out_of_service(log, *host, during.clone()))?;
     Some(format!("{} was down, and its host was not drained", Role::Balancer(host)))
 }

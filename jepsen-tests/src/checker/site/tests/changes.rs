@@ -195,8 +195,8 @@ fn stopped_balancer_delays_nothing_and_fails_doctor() {
     stopped().doctor(12, &[]).doctor(30, &["balancers"]).gives("");
     stopped().doctor(30, &[]).gives("Diagnosed");
     stopped().drain_host(5, 1, "hosts drain").doctor(30, &[]).gives("");
-    let killed = || Site::new().fault(10..50, Effect::Wipe { host: 1, is_removed: true });
-    killed().doctor(16, &[]).gives("");
+    let killed = || Site::new().fault(10..70, Effect::Wipe { host: 1, is_removed: true });
+    killed().doctor(16, &[]).doctor(45, &[]).gives("");
     killed().doctor(30, &[]).gives("Diagnosed");
     let missed = stopped().cut(49..70, Role::Balancer(1), Role::Node(1));
     let missed = missed.set(30, Web, Setting::State(State::Stopped)).naming_balancer();
