@@ -156,6 +156,7 @@ const FLAG_GROUPS: [(&str, &[&str]); 9] = [
             "health-statuses",
             "start-timeout",
             "ready-after",
+            "replace-hung",
             "any-listener",
         ],
     ),

@@ -201,7 +201,9 @@ impl Connection {
             _ if session.stop.is_cancelled() => CliError::Interrupted,
             Some(SSH_FAILED) | None if !self.is_greeted => CliError::TimedOut {
                 what: format!("cannot reach {host} over SSH; no host was changed"),
-                hint: format!("check that `ssh {destination}` works, or name the other hosts in --on"),
+                hint: format!(
+                    "check that `ssh {destination}` works, or name the other hosts in --on; `deploy --upload` skips a dead host after `registryctl hosts drain {host}`"
+                ),
             },
             Some(SSH_FAILED) | None => CliError::TimedOut {
                 what: format!("lost the SSH connection to {host}, which undoes what it has not finished"),

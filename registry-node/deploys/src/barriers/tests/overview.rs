@@ -163,7 +163,7 @@ fn a_ready_barrier_warns_if_no_route_selects_the_instance() {
 fn an_instance_with_less_traffic_is_listed_but_stays_ready() {
     let mut leader = Leader::new(0, &["p", "q"]);
     let note = Problem { kind: ProblemKind::Notice, reason: "slow".to_owned() };
-    let problems = vec![(registry_catalog::tables::Table::Deploys, "web\ta".to_owned(), Some(note))];
+    let problems = vec![(Table::Deploys, "web\ta".to_owned(), Some(note))];
     let (ack, extension) = (leader.current("q"), Extension { problems, ..Extension::default() });
     let (catalog, now) = (&leader.catalog, leader.now);
     let record = |tracker: &mut Tracker| tracker.acknowledge(catalog, &ack, now);

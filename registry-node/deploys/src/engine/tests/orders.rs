@@ -347,7 +347,7 @@ fn a_deploy_and_an_operator_do_not_lift_each_others_pause() {
 
 #[test]
 fn a_host_cannot_be_spared_while_a_deploy_has_stopped_its_copy() {
-    for (worker, expected) in [(false, Need::HeldRequests), (true, Need::Service)] {
+    for (worker, expected) in [(false, Need::HeldRequests), (true, Need::Jobs)] {
         let mut world = World::supervised(&["a"], &Profile { worker, stop_first: true, ..profile() });
         // An operator's stop takes the place of the deploy's row in the table.
         let stop = Pause::Stopped { message: String::new(), allow: Vec::new() }.encode();
