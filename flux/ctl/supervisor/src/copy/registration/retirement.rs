@@ -27,6 +27,8 @@ pub(crate) enum Drained {
     Unregistered,
     /// Every balancer that runs has confirmed it.
     Everywhere,
+    /// The barrier has not waited for the lost participants with these ids.
+    Without(Vec<String>),
     /// A balancer may still have requests for the copy.
     Partly(Option<Cut>),
     /// The registry has failed, and the drain must be repeated. See [`Drain::awaits_registry`].
@@ -104,9 +106,14 @@ impl CopyRegistration<'_, '_> {
             }
         }
         result.iter().flat_map(caveats).for_each(|caveat| self.log(&caveat));
-        let is_complete = result.as_ref().is_ok_and(|report| report.is_confirmed() && report.lost.is_empty());
         let id = &self.instance.id;
-        let mut drained = if is_complete { Drained::Everywhere } else { Drained::Partly(None) };
+        let mut drained = match &result {
+            Ok(report) if !report.lost.is_empty() => {
+                Drained::Without(report.lost.iter().map(|lost| lost.id.clone()).collect())
+            }
+            Ok(report) if report.is_confirmed() => Drained::Everywhere,
+            _ => Drained::Partly(None),
+        };
         match result {
             Ok(report) if report.outcome == BarrierOutcome::TimedOut => {
                 let remedy = match deadline == limit {

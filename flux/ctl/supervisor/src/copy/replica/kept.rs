@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use flux_client::internal::{call, out_of_rotation_since};
-use flux_client::{Client, Code, Error, Status};
+use flux_client::{Client, Code, Error, ParticipantState, Status};
 use flux_records::LostBalancers;
 use proto::registry::v1::ListAbsentBalancersRequest;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -38,9 +38,11 @@ async fn drain_and_keep(
     released: &CancellationToken,
 ) -> Option<Cut> {
     let end = Instant::now() + KEEP_MAX;
-    let mut wait = Wait { context, is_confirmed: false, drained_at: None, kept: None };
+    let mut wait =
+        Wait { context, is_confirmed: false, passed_over: Vec::new(), drained_at: None, kept: None };
     loop {
         wait.is_confirmed = false;
+        wait.passed_over.clear();
         let force = drain.force || wait.kept.is_some();
         let awaits_registry = drain.awaits_registry && !released.is_cancelled() && Instant::now() < end;
         let cut = match entry.drain(Drain { force, awaits_registry, ..drain }).await {
@@ -49,10 +51,14 @@ async fn drain_and_keep(
                 continue;
             }
             Drained::Unregistered => return None,
-            Drained::Everywhere if drain.force => return None,
+            Drained::Everywhere | Drained::Without(_) if drain.force => return None,
             // Barriers do not know the balancers that have stopped.
             Drained::Everywhere => {
                 wait.is_confirmed = true;
+                None
+            }
+            Drained::Without(lost) => {
+                wait.passed_over = lost;
                 None
             }
             Drained::Partly(cut) if drain.force => return cut,
@@ -76,6 +82,8 @@ struct Wait<'c, 'a, 's> {
     context: &'c Context<'a, 's>,
     /// Whether every balancer that runs has confirmed the last drain.
     is_confirmed: bool,
+    /// The ids of the lost participants for which the last drain has not waited.
+    passed_over: Vec<String>,
     /// A revision at which the instance was no longer up.
     drained_at: Option<u64>,
     /// The names of the balancers that the plan was last told.
@@ -85,18 +93,21 @@ struct Wait<'c, 'a, 's> {
 /// Whether a balancer may still send new requests to the copy.
 enum Users {
     None,
+    /// None does, but one has returned since the drain, and may have open requests.
+    Returned,
     Some(String),
     /// The retirement has not reached the registry, so it must be sent again.
     All,
 }
 
 impl Wait<'_, '_, '_> {
-    /// Waits while balancers may send new requests. Returns whether it has waited, so that the drain must be repeated.
+    /// Waits while balancers may send new requests. Returns whether the drain must be repeated.
     async fn run(&mut self, entry: &CopyRegistration<'_, '_>) -> bool {
         let mut has_waited = false;
         loop {
             let (kept, is_up) = match self.users(&self.context.session.client, entry).await {
                 Ok(Users::None) => return has_waited,
+                Ok(Users::Returned) => return true,
                 Err(error) if error.code() == Code::Unimplemented => return false,
                 Ok(Users::Some(kept)) => (kept, false),
                 Ok(Users::All) => (UNKNOWN.to_owned(), true),
@@ -146,6 +157,11 @@ impl Wait<'_, '_, '_> {
         let behind =
             behind.filter(|it| unaware.iter().all(|other| other.id != it.id)).map(|it| it.name.as_str());
         let names = LostBalancers::among(behind.chain(stopped).map(|name| (name, true)));
-        Ok(names.map_or(Users::None, |lost| Users::Some(lost.names)))
+        let mut connected = roster.value.iter().filter(|one| one.state == ParticipantState::Connected);
+        Ok(match names {
+            Some(lost) => Users::Some(lost.names),
+            None if connected.any(|one| self.passed_over.contains(&one.id)) => Users::Returned,
+            None => Users::None,
+        })
     }
 }
