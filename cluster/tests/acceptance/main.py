@@ -61,14 +61,12 @@ LAST = (
     entry.holder_fails,
     entry.hosts_reboot_in_turn,
     entry.doctor_counts_holders,
-    alarms.url_fails,
-    alarms.routine_work,
-    alarms.service_down,
-    alarms.hosts_down,
     recovery.no_problem_remains,
     backups.full_disk,
     backups.rebuild,
 )
+# These wait 20 minutes for alarms, and run only if they are named.
+ALARMS = (alarms.url_fails, alarms.routine_work, alarms.service_down, alarms.hosts_down)
 # These have hosts of their own, and run only if they are named in full.
 SLOW = (backups.large_catalog,)
 JOURNAL_LINES = 40
@@ -98,7 +96,7 @@ def attempt(step: Step, world: World, failures: dict[str, str]) -> bool:
 
 
 def main(system: str, work: str, packages: str, *wanted: str) -> None:
-    known = [step for steps in (SETUP, *SEQUENCES, LAST, SLOW) for step in steps]
+    known = [step for steps in (SETUP, *SEQUENCES, ALARMS, LAST, SLOW) for step in steps]
     if unknown := [pattern for pattern in wanted if not any(matches(step, pattern) for step in known)]:
         sys.exit(f"no such scenario or step: {', '.join(unknown)}; choose from {', '.join(sorted(map(name, known)))}")
     failures: dict[str, str] = {}
@@ -118,6 +116,7 @@ def main(system: str, work: str, packages: str, *wanted: str) -> None:
                 thread.start()
             for thread in threads:
                 thread.join()
+            run(ALARMS if wanted else ())
             run(LAST)
         run(step for step in SLOW if name(step) in wanted)
     for step, error in failures.items():

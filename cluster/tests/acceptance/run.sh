@@ -24,4 +24,4 @@ fi
 work=$(mktemp -d)
 trap 'rm -rf --one-file-system "$work"' EXIT
 unset http_proxy https_proxy all_proxy HTTP_PROXY HTTPS_PROXY ALL_PROXY
-PYTHONPATH=$PWD/../install timeout --signal INT 5400 unshare --net "$python" -Bu "$script" "$system" "$work" "$packages" "${arguments[@]}"
+PYTHONPATH=$PWD/../install timeout --signal INT 3600 unshare --net "$python" -Bu "$script" "$system" "$work" "$packages" "${arguments[@]}"
