@@ -24,7 +24,7 @@ const FIRST_START_TIMEOUT: Duration = Duration::from_secs(300);
 /// The default of `--ready-after`.
 const READY_AFTER: Duration = Duration::from_secs(5);
 
-/// If this variable is 1, copies that can overlap are replaced after [`HANG_TIME`]. `install` sets it.
+/// If this variable is 1, copies that can overlap are replaced after a hang of 30 s. `install` sets it.
 pub const REPLACE_HUNG_VARIABLE: &str = "FLUX_REPLACE_HUNG";
 const HANG_TIME: Duration = Duration::from_secs(30);
 
