@@ -51,6 +51,9 @@ pub(crate) struct SiteLog {
     pub deliveries: BTreeMap<u64, Vec<Delivery>>,
     pub writes: Vec<Write>,
     pub diagnoses: Vec<Diagnosis>,
+    /// The runs of `hosts heartbeat` whose request has reached the monitor.
+    #[serde(default)]
+    pub heartbeats: Vec<Range<u64>>,
     /// The last comparison of the hosts and balancers with the registry.
     pub survey: Option<Survey>,
     /// When the site had settled after the faults. The closing deploys follow, and then another survey.

@@ -13,6 +13,7 @@
 //! wire        the messages between the clients and the copies
 //! ctl         runs `registryctl`, and reads its results
 //! operator    executes the planned commands, and probes the registry
+//! monitor     receives the heartbeats
 //! faults      injects the planned faults
 //! changes     the steps of the lasting changes among them
 //! survey      waits for the site to settle
@@ -48,6 +49,7 @@ mod exchange;
 mod faults;
 mod hosts;
 mod load;
+mod monitor;
 mod operator;
 mod processes;
 mod survey;
@@ -120,6 +122,7 @@ fn header(settings: &Settings, plan: &Plan) -> Header {
 async fn drive(site: &Site<'_>, plan: &Plan, settings: &Settings) -> anyhow::Result<()> {
     let limit = settings.time_limit;
     Box::pin(hosts::set_up(site)).await.context("the site did not start")?;
+    let monitor = Box::pin(monitor::Monitor::start(site)).await.context("the site sends no heartbeat")?;
     info!("the site is up: {}", plan.layout);
     let (stop_commands, stop_load) = (CancellationToken::new(), CancellationToken::new());
     // The last long requests end while the site settles.
@@ -149,13 +152,15 @@ async fn drive(site: &Site<'_>, plan: &Plan, settings: &Settings) -> anyhow::Res
         .operators
         .iter()
         .map(|steps| Box::pin(operator::work(site, steps, &deploys, is_cautious, &stop_commands)));
-    let (injected, worked, ..) = tokio::join!(
+    let (injected, worked, watched, ..) = tokio::join!(
         faults,
         join_all(operators),
+        try_join_all(monitor.iter().map(|monitor| Box::pin(monitor.watch(site, &stop_commands)))),
         Box::pin(operator::write(site, &stop_commands)),
         Box::pin(operator::watch_doctor(site, &stop_commands))
     );
     injected?;
+    watched?;
     worked.into_iter().collect::<anyhow::Result<()>>()?;
     info!("all faults have ended; waiting for the site to settle");
     if Box::pin(survey::settle(site)).await? {

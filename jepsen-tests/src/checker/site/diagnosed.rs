@@ -1,5 +1,5 @@
 //! Diagnosed: `doctor` fails while users are harmed, a host's balancer is down or the TCP port lacks its primary. It passes
-//! on a healthy site, and never fails because of a caller.
+//! on a healthy site, and never fails because of a caller. No heartbeat is sent while it must fail.
 
 use std::ops::Range;
 
@@ -22,29 +22,10 @@ const TRAFFIC_MEMORY: u64 = 90 * SECOND;
 
 /// `harmed` are the failed requests that the operator has not ordered to fail.
 pub(super) fn check(log: &SiteLog, harmed: &[&Request], verdicts: &mut Verdicts) {
-    let mut clean = log.diagnoses.iter().filter(|it| it.exit == Some(0) && it.during.start >= PATIENCE);
-    let overlooked = clean.find_map(|diagnosis| {
-        let period = diagnosis.during.start - PATIENCE..diagnosis.during.end;
-        Some((
-            diagnosis,
-            failing_writes(log, &period).or_else(|| failing_requests(log, harmed, &period))?,
-            period,
-        ))
-    });
-    if let Some((diagnosis, what, period)) = overlooked {
-        let what = format!(
-            "at {}, doctor exited with 0, although {what} had failed for 30 s",
-            At(diagnosis.during.end)
-        );
-        verdicts.report("Diagnosed", Some(period), what);
-    }
-    let mut clean = log.diagnoses.iter().filter(|it| it.exit == Some(0));
-    let missing =
-        |during: &Range<u64>| missing_balancer(log, during).or_else(|| missing_primary(log, during));
-    if let Some((during, what)) = clean.find_map(|it| Some((&it.during, missing(&it.during)?))) {
-        let what = format!("at {}, doctor exited with 0, although {what}", At(during.end));
-        verdicts.report("Diagnosed", Some(during.start.saturating_sub(PROPAGATION)..during.end), what);
-    }
+    let clean = log.diagnoses.iter().filter(|diagnosis| diagnosis.exit == Some(0));
+    let clean = Vec::from_iter(clean.map(|diagnosis| diagnosis.during.clone()));
+    check_overlooked(log, harmed, &clean, "doctor exited with 0", verdicts);
+    check_overlooked(log, harmed, &log.heartbeats, "a heartbeat was sent", verdicts);
     // A caller can be the witness of a rollback without being its cause.
     let was_rewound = log.faults.iter().any(|it| matches!(it.effect, Effect::Rewind { .. }));
     let problems = log.diagnoses.iter().flat_map(|diagnosis| &diagnosis.problems);
@@ -62,6 +43,30 @@ pub(super) fn check(log: &SiteLog, harmed: &[&Request], verdicts: &mut Verdicts)
             At(last.during.end)
         );
         verdicts.report("Diagnosed", Some(log.turmoil.end..last.during.end), what);
+    }
+}
+
+/// Reports a lasting fault during one of the `clean` runs, whose `result` says that the site has none.
+fn check_overlooked(
+    log: &SiteLog,
+    harmed: &[&Request],
+    clean: &[Range<u64>],
+    result: &str,
+    verdicts: &mut Verdicts,
+) {
+    let overlooked = clean.iter().filter(|during| during.start >= PATIENCE).find_map(|during| {
+        let period = during.start - PATIENCE..during.end;
+        Some((failing_writes(log, &period).or_else(|| failing_requests(log, harmed, &period))?, period))
+    });
+    if let Some((what, period)) = overlooked {
+        let what = format!("at {}, {result}, although {what} had failed for 30 s", At(period.end));
+        verdicts.report("Diagnosed", Some(period), what);
+    }
+    let missing =
+        |during: &Range<u64>| missing_balancer(log, during).or_else(|| missing_primary(log, during));
+    if let Some((during, what)) = clean.iter().find_map(|during| Some((during, missing(during)?))) {
+        let what = format!("at {}, {result}, although {what}", At(during.end));
+        verdicts.report("Diagnosed", Some(during.start.saturating_sub(PROPAGATION)..during.end), what);
     }
 }
 

@@ -461,6 +461,9 @@ fn doctor_notices_thirty_seconds_of_failures() {
         .map(|at| Write { key: at.to_string(), during: time(at..at), is_acknowledged: at < 20 })
         .collect();
     unwritable.clone().doctor(45, &[]).doctor(55, &["quorum"]).gives("");
+    let mut vouched = unwritable.clone();
+    vouched.0.heartbeats.push(time(55..55));
+    vouched.gives("Diagnosed");
     unwritable.doctor(55, &[]).gives("Diagnosed");
 
     let failing = (20..60).fold(Site::new(), Site::failed);

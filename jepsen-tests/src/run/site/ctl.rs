@@ -120,7 +120,7 @@ pub(super) async fn execute(site: &Site<'_>, invocation: &Invocation) -> anyhow:
     Ok(Command { action, words, during, exit, named, deploy, message })
 }
 
-async fn help(site: &Site<'_>, verb: &'static str) -> anyhow::Result<String> {
+pub(super) async fn help(site: &Site<'_>, verb: &'static str) -> anyhow::Result<String> {
     let known = || site.help.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(help) = known().get(verb) {
         return Ok(help.clone());

@@ -207,7 +207,7 @@ async fn set_up_host(site: &Site<'_>, host: Host, root: &Path, words: &[&str]) -
     repeat(site, (Role::Node(host), root), &words).await.map(drop)
 }
 
-async fn until_done(site: &Site<'_>, words: &[&str]) -> anyhow::Result<Value> {
+pub(super) async fn until_done(site: &Site<'_>, words: &[&str]) -> anyhow::Result<Value> {
     repeat(site, (Role::Operator, &site.root(1)), words).await
 }
 
