@@ -95,7 +95,8 @@ impl HostPlan {
         Some(policy.after)
     }
 
-    pub(super) fn can_overlap(&self) -> bool {
+    /// Returns whether two copies can run in one slot.
+    pub fn can_overlap(&self) -> bool {
         !self.profile().stop_first && !self.settings.has_fixed_port
     }
 

@@ -132,6 +132,33 @@ async fn reload_that_stops_first_starts_the_old_program_again_if_the_new_one_fai
 }
 
 #[tokio::test]
+async fn reload_that_stops_first_does_not_wait_for_the_pages_of_a_hung_copy() {
+    const PROGRAM: &str = "
+name, checks = 'new' if os.path.exists('hang') else 'old', iter(range(1, 99))
+def respond(request):
+    if request.path != '/health':
+        note(f'page of {name}')
+    if name == 'old' and os.path.exists('hang'):
+        note(f'request {next(checks)}')
+        time.sleep(60)
+    return 200
+serve(respond)";
+    let mut rig = Rig::new().await;
+    rig.python("app.py", PROGRAM);
+    rig.start("exec $RUN --stop-first -- python3 app.py");
+    rig.ready().await;
+    rig.write("hang", "");
+    // The checks are 5 s apart, so the copy has then been silent for longer than a page may take.
+    for number in 1..=8 {
+        rig.noted(&format!("request {number}")).await;
+    }
+    rig.reload_with(0, "").await;
+    let events = rig.read("events");
+    assert!(events.contains("page of new") && !events.contains("page of old"), "{events}");
+    rig.stop().await;
+}
+
+#[tokio::test]
 async fn mistakes_end_even_a_supervisor_that_restarts() {
     let rig = Rig::new().await;
     for (flags, expected, message) in [

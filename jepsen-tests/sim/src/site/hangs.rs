@@ -12,6 +12,16 @@ const POLL: Duration = Duration::from_millis(100);
 /// By this time a hung copy has exited: its silence, a slow start, the substitute's hold, the drain and the stop.
 const REPLACEMENT_TIME: Duration = Duration::from_secs(60);
 
+/// The length of a response that keeps sending. It outlasts a replacement, and the deadline of the drain after it.
+const STREAM_TIME: Duration = Duration::from_secs(90);
+
+/// Sends a long response, during which `copy` responds to no one else. It does not recover afterwards.
+pub async fn stream(site: &Site, copy: &Replica) {
+    site.count("copies blocked by a stream");
+    set_condition(site, copy, Condition::Hung);
+    sleep(STREAM_TIME).await;
+}
+
 /// Waits until `copy` has none of the `conditions`, or has exited.
 pub async fn wait_while(copy: &Replica, conditions: &[Condition]) {
     while conditions.contains(&copy.condition.get()) && !copy.exited.is_cancelled() {
@@ -67,6 +77,17 @@ pub async fn judge_one(site: Rc<Site>) {
         service.condition.set(Condition::Hung);
         servers(&site).iter().for_each(|copy| set_condition(&site, copy, Condition::Hung));
         copy.unit.faults.during(check_spared(&site, "no substitute responds")).await;
+    } else if site.one_in(2) && !service.stops_first {
+        // The rule Drained judges whether the response may finish.
+        set_condition(&site, &copy, Condition::BeforeStream);
+        let replacement = async {
+            // The balancers need not pick this copy.
+            if timeout(REPLACEMENT_TIME, wait_while(&copy, &[Condition::BeforeStream])).await.is_ok() {
+                sleep(STREAM_TIME).await;
+                check_replaced(&site, &copy).await;
+            }
+        };
+        copy.unit.faults.during(replacement).await;
     } else {
         set_condition(&site, &copy, Condition::Hung);
         copy.unit.faults.during(check_replaced(&site, &copy)).await;

@@ -115,6 +115,10 @@ async fn attempt(site: Rc<Site>, party: Party, address: Arc<str>) -> Attempt {
         copy.place().serves.borrow_mut().insert(party);
     }
     let _open = copy.requests[&party].clone();
+    if copy.condition.get() == Condition::BeforeStream {
+        let sent = copy.exited.run_until_cancelled(hangs::stream(&site, &copy)).await;
+        return sent.map_or(Attempt::Broke, |()| Attempt::Answered(StatusCode::OK));
+    }
     if timeout(RESPONSE_TIMEOUT, hangs::wait_while(&copy, &[Condition::Hung])).await.is_err() {
         return Attempt::TimedOut;
     }

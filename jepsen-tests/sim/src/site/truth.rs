@@ -132,6 +132,8 @@ pub enum Condition {
     Sound,
     /// To the balancers, but not to its supervisor.
     Busy,
+    /// To everyone, until its next request starts a long response. That one then occupies it.
+    BeforeStream,
     /// To no one.
     Hung,
 }

@@ -41,6 +41,8 @@ const REDIRECTS_MAX: usize = 5;
 pub(crate) enum Old {
     Absent,
     Running(Rc<Check>),
+    /// It has not responded to its health check for as long as a page may take.
+    Hung,
     Stopped(Rc<Baseline>),
     /// It has stopped, and an earlier supervisor had its responses. Every page is taken to have worked.
     Lost,
@@ -86,6 +88,7 @@ impl Old {
         let absent = || "no old copy runs on this host".to_owned();
         let (version, result) = match self {
             Old::Absent => return Err(absent()),
+            Old::Hung => return Err("the old copy hangs".to_owned()),
             Old::Lost => {
                 return Ok("and the old copy's responses were lost when its supervisor restarted".to_owned());
             }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use failpoints::Bug;
-use flux_plan::{Action, Cause, Dismissal, Role, Start, Work};
+use flux_plan::{Action, Cause, Dismissal, Health, Role, Start, Work};
 use flux_records::follow::HealthReport;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Supervisor;
-use crate::copy::checks::Old;
+use crate::copy::checks::{Old, PAGE_TIMEOUT};
 use crate::copy::context::{Context, Event, Identity};
 use crate::copy::registration::Drain;
 use crate::copy::replica::{Order, Replica};
@@ -53,7 +53,8 @@ pub(super) struct Handle {
     pub resting: Option<flux_client::Status>,
     /// Whether it has exited or was dismissed.
     pub has_failed: bool,
-    fails_check: bool,
+    /// The last result of its continuing health checks.
+    health: Health,
     /// The plan gives at most one order for each assignment, and two more.
     orders: mpsc::UnboundedSender<Order>,
 }
@@ -76,7 +77,7 @@ impl<'a, 's> Supervisor<'a, 's> {
             force,
             holds_requests,
             awaits_registry: awaits_registry && !holds_requests,
-            dismissal: None,
+            ..Drain::default()
         })
     }
 
@@ -97,6 +98,7 @@ impl<'a, 's> Supervisor<'a, 's> {
             holds_requests: false,
             awaits_registry: true,
             dismissal: Some(why),
+            blocks_slot: !self.plan.can_overlap(),
         }));
     }
 
@@ -221,7 +223,7 @@ impl<'a, 's> Supervisor<'a, 's> {
             overdue: None,
             resting: None,
             has_failed: false,
-            fails_check: false,
+            health: Health::default(),
             orders,
         };
         self.copies.insert(id, handle);
@@ -254,8 +256,16 @@ impl<'a, 's> Supervisor<'a, 's> {
     }
 
     fn old(&self) -> Old {
-        let check = || self.copies[&self.plan.old_copy()?].identity.as_ref()?.check.clone();
-        check().map_or(Old::Absent, Old::Running)
+        let copy = self.plan.old_copy().map(|id| &self.copies[&id]);
+        // Asking a hung copy for its pages would only delay the restart that cures it.
+        let is_hung =
+            |copy: &Handle| copy.health.silent_since.is_some_and(|since| since.elapsed() >= PAGE_TIMEOUT);
+        match copy {
+            Some(copy) if is_hung(copy) => Old::Hung,
+            _ => {
+                copy.and_then(|copy| copy.identity.as_ref()?.check.clone()).map_or(Old::Absent, Old::Running)
+            }
+        }
     }
 
     pub(super) fn handle(&mut self, id: u64, event: Event) {
@@ -289,12 +299,13 @@ impl<'a, 's> Supervisor<'a, 's> {
             }
             (Event::Checked(health), Some(copy)) => {
                 let HealthReport { id: name, failure } = &health.report;
-                if std::mem::replace(&mut copy.fails_check, failure.is_some()) != failure.is_some() {
+                if copy.health.report.failure.is_some() != failure.is_some() {
                     self.context.session.log(&match failure {
                         Some(why) => format!("{name}: warning: {why}"),
                         None => format!("{name}: passes its health check again"),
                     });
                 }
+                copy.health = health.clone();
                 self.plan.checked(id, health);
             }
             (Event::Overdue(reason), Some(copy)) => {

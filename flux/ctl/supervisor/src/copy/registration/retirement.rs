@@ -21,6 +21,10 @@ const SUCCESSOR_WAIT: Duration = Duration::from_secs(10);
 /// The longest drain while requests are held. They wait for two minutes, and the next copy needs time to start.
 const HELD_DRAIN_MAX: Duration = Duration::from_secs(90);
 
+/// The time that requests have at a dismissed copy whose slot is served meanwhile. A response that keeps sending may be the
+/// reason for its silence, and the balancers' own timeouts end the requests that make no progress.
+const DISMISSED_DRAIN_TIME: Duration = Duration::from_mins(10);
+
 /// The result of a drain.
 pub(crate) enum Drained {
     /// The copy has never been registered, and no balancer knows its address.
@@ -54,6 +58,8 @@ pub(crate) struct Drain {
     pub awaits_registry: bool,
     /// Set if no one has asked for the stop. The requests then have their whole response timeout, whatever the deadline is.
     pub dismissal: Option<Dismissal>,
+    /// Whether no other copy can start in the slot of this dismissed one before it has stopped.
+    pub blocks_slot: bool,
 }
 
 impl CopyRegistration<'_, '_> {
@@ -69,7 +75,7 @@ impl CopyRegistration<'_, '_> {
 
     pub async fn drain(
         &mut self,
-        Drain { force, holds_requests, awaits_registry, dismissal }: Drain,
+        Drain { force, holds_requests, awaits_registry, dismissal, blocks_slot }: Drain,
     ) -> Drained {
         self.is_hung = dismissal == Some(Dismissal::Hung);
         // The copy may be serving, and the drain needs a record of its own.
@@ -96,9 +102,8 @@ impl CopyRegistration<'_, '_> {
             && result.as_ref().is_ok_and(|report| report.outcome == BarrierOutcome::TimedOut)
         {
             // The balancers report only the timeouts that exceed the default deadline.
-            let longest = Box::pin(response_timeout(client, &self.instance.service))
-                .await
-                .max(DrainDeadline::default().duration());
+            let least = if blocks_slot { DrainDeadline::default().duration() } else { DISMISSED_DRAIN_TIME };
+            let longest = Box::pin(response_timeout(client, &self.instance.service)).await.max(least);
             if longest > deadline {
                 let rest = DrainDeadline(Some(longest - deadline));
                 result = Box::pin(retire(client, registration, (rest, limit), force, &progress)).await.0;
