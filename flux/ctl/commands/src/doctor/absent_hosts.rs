@@ -23,10 +23,8 @@ impl From<Finding> for Entry {
 
 /// Returns the entries of the absent hosts, and then those of the findings that they do not explain.
 pub(super) fn group(findings: Vec<Finding>, hosts: &[HostStatus]) -> Vec<Entry> {
-    let is_rolled_back = findings.iter().any(|finding| finding.check == "rollback");
-    let mut absent = Vec::from_iter(
-        hosts.iter().filter_map(|host| Some((host, Entry::from(judge(host, is_rolled_back)?)))),
-    );
+    let mut absent =
+        Vec::from_iter(hosts.iter().filter_map(|host| Some((host, Entry::from(judge(host, &findings)?)))));
     let mut others = Vec::new();
     for finding in findings {
         match cause(&finding, &absent) {
@@ -45,9 +43,7 @@ pub(super) fn group(findings: Vec<Finding>, hosts: &[HostStatus]) -> Vec<Entry> 
 
 /// Returns the index of the host that explains `finding`. A drain excuses the host's own programs, but no harm to the site.
 fn cause(finding: &Finding, absent: &[(&HostStatus, Entry)]) -> Option<usize> {
-    let position = |place: &String| {
-        absent.iter().position(|(host, _)| host.name == *place || host.addresses.contains(place))
-    };
+    let position = |place: &String| absent.iter().position(|(host, _)| is_at(host, place));
     let is_as_severe = |index: &usize| absent[*index].1.finding.severity >= finding.severity;
     match &finding.about {
         About::Cluster => None,
@@ -59,8 +55,18 @@ fn cause(finding: &Finding, absent: &[(&HostStatus, Entry)]) -> Option<usize> {
     }
 }
 
-fn judge(host: &HostStatus, is_rolled_back: bool) -> Option<Finding> {
+fn is_at(host: &HostStatus, place: &String) -> bool {
+    host.name == *place || host.addresses.contains(place)
+}
+
+fn judge(host: &HostStatus, findings: &[Finding]) -> Option<Finding> {
     let HostStatus { name, silent, .. } = host;
+    let is_rolled_back = findings.iter().any(|finding| finding.check == "rollback");
+    // After a reboot, its programs report to the registry before their copies are ready.
+    let is_unready = findings.iter().any(|finding| {
+        finding.severity == Severity::Problem
+            && matches!(&finding.about, About::Host(place) if is_at(host, place))
+    });
     let start =
         format!("start {name} or repair its network; if it runs, see `systemctl status 'flux-*'` there");
     let resume = format!("once it is back, run `registryctl hosts resume {name}`");
@@ -82,12 +88,15 @@ fn judge(host: &HostStatus, is_rolled_back: bool) -> Option<Finding> {
             "is off, and was drained more than 30 minutes ago",
             format!("{start}; {resume}; {remove}"),
         ),
-        State::Drained if host.may_be_absent && !silent.is_empty() => {
-            (Severity::Warning, "is drained and partly stopped", resume)
+        State::Drained if host.may_be_absent && (is_unready || !silent.is_empty()) => {
+            (Severity::Warning, "is drained and not ready", resume)
         }
         _ => return None,
     };
-    let message = format!("{name} {state}: the registry does not hear from {silent}");
+    let message = match silent.is_empty() {
+        true => format!("{name} {state}"),
+        false => format!("{name} {state}: the registry does not hear from {silent}"),
+    };
     Some(Finding { check: "hosts", about: About::Cluster, severity, message, remedy })
 }
 
@@ -109,6 +118,8 @@ mod tests {
             (State::Down, false, "hosts shared unplaced"),
             (State::Off, false, "hosts shared unplaced"),
             (State::Off, true, "route shared unplaced"),
+            (State::Drained, true, "route shared unplaced"),
+            (State::Drained, false, "node copy route shared unplaced"),
             (State::Degraded, false, "node copy route shared unplaced"),
         ] {
             let mut host = HostStatus::default();

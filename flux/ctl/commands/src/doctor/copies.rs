@@ -69,8 +69,8 @@ fn host(Placement { service, host, installed, copies, ready, problem, .. }: &Pla
         String::new()
     };
     let remedy = format!(
-        "see `registryctl logs {service} --host {host}`{unit}; if a copy hangs, run `registryctl restart {service}`; if the \
-         host is gone for good, run `registryctl uninstall {service} --host {host}`"
+        "see `registryctl logs {service} --host {host}`{unit}; if a hung copy is not replaced, run `registryctl restart \
+         {service}`; if the host is gone for good, run `registryctl uninstall {service} --host {host}`"
     );
     Finding {
         check: "copies",
