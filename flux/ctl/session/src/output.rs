@@ -313,17 +313,20 @@ fn change_label(change: &Change) -> &'static str {
     }
 }
 
-/// Returns the value of the history table's WHAT column. It shows the read-only metadata as a status and a health.
+/// Returns the value of the history table's WHAT column. It shows only the metadata that has changed, and the read-only
+/// metadata as a status and a health.
 fn describe(before: &Instance, now: &Instance) -> String {
     let fields = |instance: &Instance| {
         let mut value = json!(instance);
         value["status"] = json!(status(instance));
+        let mut metadata = BTreeMap::from_iter(&instance.metadata);
+        metadata.retain(|key, _| before.metadata.get(*key) != now.metadata.get(*key));
         if let Some(protocol) = instance.registered_through() {
-            let own = instance.metadata.iter().filter(|(key, _)| !READ_ONLY.contains(&key.as_str()));
-            value["metadata"] = json!(own.collect::<BTreeMap<_, _>>());
+            metadata.retain(|key, _| !READ_ONLY.contains(&key.as_str()));
             value["protocol"] = json!(protocol);
             value["health"] = json!(instance.health_reason().unwrap_or("passing"));
         }
+        value["metadata"] = json!(metadata);
         value
     };
     differences(&fields(before), &fields(now))

@@ -41,6 +41,7 @@ pub(super) struct Connection {
     pub host: String,
     /// The arguments with which the user can try `ssh`.
     destination: String,
+    scope: Scope,
     is_greeted: bool,
     child: Child,
     pipes: Option<Pipes>,
@@ -108,6 +109,7 @@ impl Connection {
         Ok(Connection {
             host: if host.name.is_empty() { &host.address } else { &host.name }.clone(),
             destination: destination.to_owned(),
+            scope,
             is_greeted: false,
             pipes: Some(Pipes { input, output: BufReader::new(output) }),
             errors: BufReader::new(child.stderr.take().expect("it is piped")).split(b'\n'),
@@ -201,9 +203,14 @@ impl Connection {
             _ if session.stop.is_cancelled() => CliError::Interrupted,
             Some(SSH_FAILED) | None if !self.is_greeted => CliError::TimedOut {
                 what: format!("cannot reach {host} over SSH; no host was changed"),
-                hint: format!(
-                    "check that `ssh {destination}` works, or name the other hosts in --on; `deploy --upload` skips a dead host after `registryctl hosts drain {host}`"
-                ),
+                hint: match self.scope {
+                    Scope::Everything => {
+                        format!("check that `ssh {destination}` works, or name the other hosts in --on")
+                    }
+                    Scope::Uploads => format!(
+                        "check that `ssh {destination}` works, or name the other hosts in --on; a dead host is skipped after `registryctl hosts drain {host}`"
+                    ),
+                },
             },
             Some(SSH_FAILED) | None => CliError::TimedOut {
                 what: format!("lost the SSH connection to {host}, which undoes what it has not finished"),

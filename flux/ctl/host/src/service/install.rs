@@ -346,7 +346,8 @@ impl Service<'_> {
             return Err(CliError::TimedOut {
                 what: format!("{} is installed and keeps trying, but is not ready: {reason}", self.name),
                 hint: "check that this host has the service's address, that the registry is available, and that every \
-                       balancer reaches this host through its firewall, which for Podman takes `ufw route allow out on podman0 from NETWORK`"
+                       balancer reaches this host through its firewall, which for Podman takes `ufw route allow out on podman0 from NETWORK`; \
+                       a slow health check needs --health-timeout"
                     .to_owned(),
             });
         }

@@ -159,3 +159,10 @@ fn a_failing_check_is_told_from_a_drain() {
     parts.sort_unstable();
     assert_eq!(parts, ["health passing -> check ttl is critical", "status up -> unhealthy"]);
 }
+
+#[test]
+fn history_omits_the_metadata_that_has_not_changed() {
+    let before = Instance::new("pay", "10.0.0.1", 80).meta("team", "shop").meta("commit", "a");
+    let change = describe(&before, &before.clone().meta("commit", "b"));
+    assert_eq!(change, r#"metadata {"commit":"a"} -> {"commit":"b"}"#);
+}
