@@ -222,6 +222,8 @@ impl UpstreamSelector {
             RetryDecision::GiveUp => return None,
             RetryDecision::Again => None,
             RetryDecision::ElsewhereOrAgain => pick::for_retry(context, endpoint, &self.tried).ok().map(Ok),
+            // Otherwise the stopped copies would use up the attempts of a request that can wait for the next one.
+            RetryDecision::Elsewhere if self.must_await_copy(context) => Some(Err(PickError::NoEndpoint)),
             RetryDecision::Elsewhere => {
                 let mut picked = pick::for_retry(context, endpoint, &self.tried);
                 // Any endpoint is better than an error: first a version on trial, and then an unhealthy one.
@@ -241,6 +243,11 @@ impl UpstreamSelector {
         // A retry at the same endpoint keeps its slot.
         let picked = other.or_else(|| context.metrics.end_attempt().map(Ok))?;
         Some(self.start(context, picked))
+    }
+
+    /// Whether no healthy endpoint is left to try, and a pause or a gap promises another.
+    fn must_await_copy(&self, context: &RequestContext) -> bool {
+        self.paused_target(context, true).is_some() && !pick::has_healthy_endpoint(context, &self.tried)
     }
 
     /// Starts an attempt at the picked endpoint, or handles the lack of one.
