@@ -140,6 +140,21 @@ fn host_gives_up_its_balancer_until_one_starts_there_again() {
 }
 
 #[test]
+fn removal_of_the_last_balancer_leaves_a_problem() {
+    run(async {
+        let (mut first, _) = Machine::first("last_balancer", "").await;
+        first.install().await;
+        first.start_service();
+        first.start_balancer();
+        eventually("the balancer serves", TIMEOUT, async || get(first.address).await).await;
+        first.stop_last().await;
+        first.ctl("balancers remove first").await.ok();
+        let report = first.ctl("doctor").await;
+        assert!(report.code == 1 && report.out.contains("no balancer runs"), "{report:?}");
+    });
+}
+
+#[test]
 fn failing_heartbeat_url_is_not_stored_or_shown() {
     run(async {
         let (mut first, _) = Machine::first("heartbeat", "").await;
