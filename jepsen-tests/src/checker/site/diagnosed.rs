@@ -9,8 +9,8 @@ use super::model::{
 use super::settled::differences;
 use super::verdicts::Verdicts;
 use crate::site_log::{
-    At, CALLER_NAME, Client, Diagnosis, Effect, Fault, Flaw, PRIMARY_HOST, Problem, Request, Role, SECOND,
-    Service, Setting, SiteLog, State,
+    At, CALLER_NAME, Client, Diagnosis, Effect, Fault, Flaw, Host, PRIMARY_HOST, Problem, Request, Role,
+    SECOND, Service, Setting, SiteLog, State,
 };
 
 /// `doctor` must notice failures that have lasted this long.
@@ -81,16 +81,29 @@ pub(crate) fn unfounded_problems<'a>(log: &SiteLog, diagnosis: &'a Diagnosis) ->
     diagnosis.problems.iter().filter(|problem| problem.check != "traffic" || !may_have_failed).collect()
 }
 
-fn missing_balancer(log: &SiteLog, during: &Range<u64>) -> Option<String> {
-    // Halfway through such a fault, `balancers remove` declares that the host is not meant to have one.
-    let is_given_up = |fault: &Fault| {
-        matches!(fault.effect, Effect::Wipe { is_removed: true, .. })
-            && during.end + PROPAGATION >= fault.during.start.midpoint(fault.during.end)
+/// Halfway through such a fault, `balancers remove` declares that the host is not meant to have a balancer.
+fn is_given_up(fault: &Fault, during: &Range<u64>) -> bool {
+    matches!(fault.effect, Effect::Wipe { is_removed: true, .. })
+        && during.end + PROPAGATION >= fault.during.start.midpoint(fault.during.end)
+}
+
+/// Returns whether the operator has declared that the silent balancer of `host` is off, and the site has another.
+fn is_declared_off(log: &SiteLog, host: Host, during: &Range<u64>) -> bool {
+    let balancer = Role::Balancer(host);
+    let silences = |fault: &&Fault| {
+        fault.effect.roles().contains(&balancer)
+            && fault.effect.separates(balancer)
+            && overlap(&fault.during, during)
     };
+    let is_declared = |fault| is_given_up(fault, during) || may_be_out_of_service(log, host, during.clone());
+    log.hosts_at(during.end).len() > 1 && log.faults.iter().filter(silences).any(is_declared)
+}
+
+fn missing_balancer(log: &SiteLog, during: &Range<u64>) -> Option<String> {
     let mut down = log
         .faults
         .iter()
-        .filter(|fault| !is_given_up(fault))
+        .filter(|fault| !is_given_up(fault, during))
         .filter_map(|fault| known_down(log, fault, during));
     let host = down.find(|host| !may_be_out_of_service(log, *host, during.clone()))?;
     Some(format!("{} was down, and its host was not drained", Role::Balancer(host)))
@@ -128,9 +141,11 @@ fn failing_writes(log: &SiteLog, period: &Range<u64>) -> Option<String> {
 }
 
 fn failing_requests(log: &SiteLog, harmed: &[&Request], period: &Range<u64>) -> Option<String> {
+    let run = period.start + PATIENCE..period.end;
     let mut pairs = log
         .all_hosts()
         .into_iter()
+        .filter(|host| !is_declared_off(log, *host, &run))
         .map(Role::Balancer)
         .flat_map(|balancer| Service::ALL.map(|service| (balancer, service)));
     // Only a request that starts after the period shows that the failure outlasts it, unless another fault has begun.

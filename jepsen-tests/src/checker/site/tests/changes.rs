@@ -186,6 +186,17 @@ fn deploy_names_a_stopped_balancer_and_keeps_only_what_it_knew() {
 }
 
 #[test]
+fn drain_hides_failed_requests_from_doctor_only_at_a_silent_balancer() {
+    let failing =
+        || (20..60).fold(Site::new(), Site::failed).cut(20..60, Role::Balancer(1), Role::Services(1));
+    let drained = || failing().drain_host(50, 1, "hosts drain").naming_balancer();
+    let silenced = |site: Site| site.cut(20..60, Role::Balancer(1), Role::Node(1));
+    drained().doctor(55, &[]).gives("Diagnosed CopyUnreachable");
+    silenced(failing()).doctor(55, &[]).gives("Diagnosed CopyUnreachable");
+    silenced(drained()).doctor(55, &[]).gives("CopyUnreachable");
+}
+
+#[test]
 fn stopped_balancer_delays_nothing_and_fails_doctor() {
     let stopped = || Site::new().stopped(10..50);
     stopped()
