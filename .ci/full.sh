@@ -182,6 +182,7 @@ step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh
 step "a floating address on two networks" cluster/tests/install/systemd.sh "$logs/package" two_networks.py
 RELEASED_PACKAGES=$cache/flux-package-23f4072 step "a floating address through an upgrade from 23f4072" \
     cluster/tests/install/systemd.sh "$logs/package" two_networks.py
+step "set-up from one computer" cluster/tests/install/systemd.sh "$logs/package" one_computer.py
 step "heartbeats and Alertmanager" cluster/tests/acceptance/run.sh "$logs/package" alarms
 step "backup and rebuild with 100,000 instances" cluster/tests/acceptance/run.sh "$logs/package" backups.large_catalog
 step "the training for profile-guided builds" "$bin/cluster" bench train

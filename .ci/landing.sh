@@ -148,4 +148,5 @@ if selected acceptance; then
     # These check times, so they have the machine to themselves.
     step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$packages"
     step "a floating address on two networks" cluster/tests/install/systemd.sh "$packages" two_networks.py
+    step "set-up from one computer" cluster/tests/install/systemd.sh "$packages" one_computer.py
 fi

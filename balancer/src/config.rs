@@ -3,6 +3,7 @@
 //! Precedence: flag, then environment, then file, then default. Unknown keys are errors, because an ignored, misspelt
 //! timeout would only be noticed during an outage.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,6 +22,7 @@ use crate::telemetry::trace;
 
 pub mod acme;
 mod args;
+mod digests;
 mod error;
 mod features;
 mod file;
@@ -129,6 +131,8 @@ pub struct Config {
     pub features: Features,
     /// A human-readable summary line for each configured route.
     pub route_lines: Vec<String>,
+    /// A hash of each key of the file that all hosts should have in common.
+    pub digests: BTreeMap<String, String>,
     /// Settings that are valid but probably unintended.
     pub warnings: Vec<String>,
 }

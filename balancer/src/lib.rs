@@ -29,6 +29,7 @@ pub mod config;
 #[doc(hidden)]
 pub mod control;
 mod dial;
+mod digests;
 mod error_pages;
 mod floating_address;
 mod free_list;
@@ -43,7 +44,6 @@ mod pause;
 pub mod picker;
 #[doc(hidden)]
 pub mod policy;
-mod policy_digests;
 #[doc(hidden)]
 pub mod pool;
 mod preflight;

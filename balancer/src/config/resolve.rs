@@ -144,6 +144,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         routes: Arc::new(routes),
         features,
         route_lines: compiled.lines,
+        digests: Default::default(),
         warnings: warnings.iter().map(|warning| shorten(warning)).collect(),
         workers: within("workers", flags.workers.or(file.workers).unwrap_or(cores.max(2)), 1, 1024)?,
         io_uring: file.io_uring.unwrap_or(true),

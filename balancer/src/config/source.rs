@@ -101,7 +101,10 @@ impl Source {
     pub(crate) fn resolve(&self, text: &str) -> Result<(Config, Sections), Error> {
         let file = if self.file.is_some() { parse(&self.name(), text)? } else { File::default() };
         let sections = file.sections;
-        Ok((resolve(self.flags.clone(), file)?, sections))
+        Ok((
+            Config { digests: super::digests::of_file(text), ..resolve(self.flags.clone(), file)? },
+            sections,
+        ))
     }
 
     /// Returns the file's inode, or `None` if there is no regular file.

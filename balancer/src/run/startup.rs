@@ -31,13 +31,13 @@ use crate::control::resolver::{Resolver, ResolverSettings};
 use crate::control::store::Store;
 use crate::control::tcp_ports::OpenPorts;
 use crate::control::{Control, DiscoveryStatus, Parts, traffic};
+use crate::digests;
 use crate::floating_address;
 use crate::http::Shared;
 use crate::http::body_store::BodyStore;
 use crate::net::listeners::ListenerSockets;
 use crate::net::tls::automatic::Automatic;
 use crate::policy::PasswordChecker;
-use crate::policy_digests;
 use crate::pool::{InternalAddresses, PendingQueue, UpstreamTls};
 use crate::priority;
 use crate::readiness::Readiness;
@@ -149,12 +149,12 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
         metrics: &common.metrics,
         stopping: stop.accepting.clone(),
     })?;
+    tasks.spawn(digests::report(common.table.clone(), reloader.latest(), control.participant()));
     let admin = build_admin(config, control.discovery_status(), reloader, &common)?;
     let for_signal = admin.clone();
     tasks.spawn(on_hangup(move || systemd::reload(for_signal.clone()))?);
     tasks.spawn(systemd::report_reloads(admin.clone()));
     let exporters = Exporters::start(config, &common.metrics, &tasks)?;
-    tasks.spawn(policy_digests::report(common.table.clone(), control.participant()));
     tasks.spawn(floating_address::report(
         common.table.clone(),
         common.readiness.clone(),

@@ -1,4 +1,4 @@
-"""Runs containers behind ufw, with the table and the rules of docs/guides/install.md. One host has Docker, and one has Podman 5.
+"""Runs containers behind ufw, with the ports and the rules of the manual. One host has Docker, and one has Podman 5.
 
 Usage: firewall.py DEBIAN_13_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
 """
@@ -12,7 +12,7 @@ from pathlib import Path
 
 from engine import Engine
 from floating_site import join
-from guide import GUIDE, PODMAN_PRIVILEGES, Host, download, steps
+from guide import GUIDE, HOSTS, PODMAN_PRIVILEGES, Host, download, steps
 from machines import Site, eventually
 
 
@@ -32,7 +32,7 @@ def container_is_connected(host: Host, other: Host, engine: str) -> None:
     (host.root / "root/image/bin").mkdir(parents=True)
     shutil.copy(shutil.which("busybox"), host.root / "root/image/bin")
     host.run(f"echo ok >image/health; tar -cC image . | {name} import - localhost/box")
-    [(_, rules)] = steps(f"a host with {engine}", page=GUIDE)
+    [(_, rules)] = steps(f"a host with {engine}", page=HOSTS)
     host.run(rules)
     flags = f"--route {name}.test --uses pay --uses cache --image localhost/box --container-port 8000"
     host.run(f"registryctl install {name} {flags} -- -- /bin/busybox httpd -f -p 8000")

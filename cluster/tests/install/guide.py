@@ -14,6 +14,7 @@ from pathlib import Path
 from machines import PATH, Site, enter, eventually, first_child, run, stop
 
 GUIDE = Path(__file__).parents[3] / "docs" / "guides" / "install.md"
+HOSTS = GUIDE.parents[1] / "reference" / "hosts.md"
 MANUAL = GUIDE.parents[1] / "reference" / "manual-operation.md"
 # Podman needs these in a machine.
 PODMAN_PRIVILEGES = ("--capability=all", "--system-call-filter=add_key keyctl bpf")

@@ -1,4 +1,4 @@
-"""Follows docs/guides/install.md on Debian machines that run systemd, with Pebble as the certificate authority.
+"""Follows the steps of docs/reference/hosts.md on Debian machines that run systemd, with Pebble as the certificate authority.
 
 Usage: hosts.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
 """
@@ -11,7 +11,7 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from guide import GUIDE, Host, steps, under_load
+from guide import HOSTS, Host, steps, under_load
 from machines import Site, eventually, run
 
 PEBBLE = Path(__file__).parents[2] / "testkit" / "scripts" / "pebble.sh"
@@ -63,7 +63,7 @@ class Internet:
 
 def script(place: str, command: str) -> str:
     """Returns the guide's block for `place` that has `command`."""
-    return next(text for _, text in steps(place, page=GUIDE) if command in text).strip()
+    return next(text for _, text in steps(place, page=HOSTS) if command in text).strip()
 
 
 def url(number: int) -> str:

@@ -1,4 +1,4 @@
-"""Installs and deploys a service through OpenSSH, and moves a floating address with keepalived.
+"""Forms a cluster and deploys a service through OpenSSH, and moves a floating address with keepalived.
 
 Usage: remote_hosts.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
 
@@ -12,7 +12,7 @@ from pathlib import Path
 
 from floating_site import new_host
 from guide import Host, create_ssh_key
-from hosts import SERVER, SITE, failure, invitation_in
+from hosts import SERVER, SITE, failure
 from machines import Site, eventually, run
 
 FLOATING = "10.0.0.200"
@@ -84,10 +84,9 @@ def main(base: str, work: str, packages: str) -> None:
     create_ssh_key(Path(work))
     with Site(base, work) as site:
         operator = Host(site, 1, packages)
-        operator.run("dpkg --force-unsafe-io -i flux_*.deb; registryctl init")
+        operator.run("dpkg --force-unsafe-io -i flux_*.deb")
         hosts = [new_host(site, number, packages) for number in (2, 3)]
-        for host in hosts:
-            host.run(f"registryctl join {invitation_in(operator.run('registryctl invite --roles balancer,services'))}")
+        operator.run("registryctl init --on 10.0.0.1,10.0.0.2,10.0.0.3 --roles balancer,services")
         upload_releases(operator, hosts)
         move_address(operator, hosts)
     print("remote_hosts: passed")

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs the package on scratch Debian machines and follows docs/guides/install.md and
+# Installs the package on scratch Debian machines and follows docs/reference/hosts.md and
 # docs/reference/manual-operation.md, checks that services are isolated, and runs the services of compose.yaml.
 # It also runs the guides' recipes for Python's servers, static files, databases and ufw.
 #

@@ -15,6 +15,7 @@ use http::{HeaderMap, HeaderValue, header};
 
 pub use self::token_file::TokenFile;
 use crate::home::Visit;
+use crate::transport::network::Tunnel;
 use crate::{Error, ErrorKind};
 
 /// The maximum length of a token. The registry's own tokens are far shorter.
@@ -29,6 +30,8 @@ pub struct Sources {
     pub ca_file: Option<PathBuf>,
     /// The certificate file and the key file.
     pub certificate: Option<(PathBuf, PathBuf)>,
+    /// The way to the nodes that this machine cannot reach directly.
+    pub tunnel: Option<Arc<dyn Tunnel>>,
 }
 
 /// Where a token comes from.
@@ -53,6 +56,7 @@ pub(crate) struct Credentials {
     pub(crate) tls: Option<Tls>,
     /// Whether the user has named a CA, instead of those of the system.
     pub(crate) has_ca: bool,
+    pub(crate) tunnel: Option<Arc<dyn Tunnel>>,
 }
 
 /// A client's CA certificates and own certificate, which follow their files. Clones share them.
@@ -93,7 +97,13 @@ impl Sources {
         let tls = (needs_tls || self.has_tls_files()).then(|| Tls::load(self)).transpose()?;
         let token_is_like_file =
             matches!(&self.token, Some(TokenSource::Value(Secret(text))) if token::looks_like_file(text));
-        Ok(Credentials { token, token_is_like_file, tls, has_ca: self.ca_file.is_some() })
+        Ok(Credentials {
+            token,
+            token_is_like_file,
+            tls,
+            has_ca: self.ca_file.is_some(),
+            tunnel: self.tunnel.clone(),
+        })
     }
 }
 

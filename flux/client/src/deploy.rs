@@ -75,9 +75,11 @@ impl DeployOptions {
         self
     }
 
-    /// Keeps the old version running for this long after the promotion, for its assets and for a rollback.
+    /// Keeps the old version running for this long after the promotion, for its assets and for a rollback. The default is
+    /// the `--standby` of the service's supervisors, or none.
     pub fn standby(mut self, duration: Duration) -> DeployOptions {
         self.0.standby_ms = millis(duration);
+        self.0.no_standby = duration.is_zero();
         self
     }
 

@@ -24,7 +24,7 @@ pub use crate::positions::Feed;
 use crate::registration::deadline::drain_within;
 pub use crate::transport::call::Call;
 pub use crate::transport::connector::resolve;
-pub use crate::transport::network::{Duplex, Network};
+pub use crate::transport::network::{Duplex, Network, Tunnel};
 pub use crate::withdrawn::withdrawn;
 use crate::{
     Answer, BarrierReport, Builder, Client, Code, Error, Instance, Participant, Registration, Status,
@@ -36,6 +36,12 @@ pub fn for_operator(mut builder: Builder, credentials: Sources, slow_timeout: Du
     builder.slow_call_timeout = slow_timeout;
     builder.credentials = credentials;
     builder.numbers_writes = true;
+    builder
+}
+
+/// Configures a client that can be built on a machine without CA certificates. Only its calls over TLS fail there.
+pub fn without_system_ca(mut builder: Builder) -> Builder {
+    builder.may_lack_ca = true;
     builder
 }
 

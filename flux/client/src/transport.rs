@@ -119,7 +119,11 @@ impl Connections {
         metrics: Metrics,
         network: Option<Arc<dyn Network>>,
     ) -> Arc<Connections> {
-        let dialer = connector::Dialer { tls: credentials.tls.clone(), network: network.clone() };
+        let dialer = connector::Dialer {
+            tls: credentials.tls.clone(),
+            network: network.clone(),
+            tunnel: credentials.tunnel.clone(),
+        };
         let latencies = Arc::<Latencies>::default();
         Arc::new(Connections {
             choice,

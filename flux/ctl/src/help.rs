@@ -14,7 +14,7 @@ const COMMAND_GROUPS: [(&str, &[(&str, &str)]); 6] = [
     (
         "Common commands",
         &[
-            ("init", "Create a cluster on this host"),
+            ("init", "Create a cluster on this host or on several, or add hosts"),
             ("install", "Run a program or an image as a service of one host or of all"),
             ("deploy", "Deploy a new version step by step, and roll it back if it fails"),
             ("rollback", "Undo the running deploy, or return to the previous version"),
@@ -32,6 +32,7 @@ const COMMAND_GROUPS: [(&str, &[(&str, &str)]); 6] = [
             ("service", "Change the routes and settings of a service, or pause it"),
             ("routes", "List the routes"),
             ("certs", "List or renew the automatic HTTPS certificates"),
+            ("describe", "Print the `install` command of a service"),
             ("exec", "Run a command with a service's user, directory and variables"),
             ("uninstall", "Stop a service and remove it from this host"),
             ("run", "Run a program as a service in the foreground, without systemd"),
@@ -105,7 +106,7 @@ const GLOBAL_FLAGS_SUMMARY: &str = "  --endpoints URLS       The registry's node
 
 /// Each heading in the help of `run` and `install`, with its flags. Some flags belong to `install` alone.
 const FLAG_GROUPS: [(&str, &[&str]); 9] = [
-    ("Hosts", &["on", "upload"]),
+    ("Hosts", &["on", "upload", "dry-run"]),
     ("Program", &["port", "copies", "directory", "env", "env-file", "unset-env", "restart", "no-capture"]),
     (
         "Routes and calls",
@@ -130,6 +131,7 @@ const FLAG_GROUPS: [(&str, &[&str]); 9] = [
             "follow",
             "before-deploy",
             "stop-first",
+            "standby",
             "ignore-lost-balancers",
             "state-dir",
         ],

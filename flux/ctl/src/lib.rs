@@ -8,18 +8,20 @@ mod process;
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal, Write};
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use flux_client::internal::{self, Sources};
+use flux_client::internal;
 use flux_commands::mix_up;
 use flux_host::remote;
 use flux_session::contexts::{self, Choice, Target};
 use flux_session::flags::global::{Format, GlobalFlags};
 use flux_session::output::Output;
 use flux_session::output::console::{Console, printable};
-use flux_session::{CliError, Session, client};
+use flux_session::ssh::SshTunnel;
+use flux_session::{CliError, Session, builder};
 use futures_util::future::LocalBoxFuture;
 use tokio_util::sync::CancellationToken;
 
@@ -78,6 +80,18 @@ impl Command {
             return true;
         }
         false
+    }
+
+    /// Returns whether the command can change the cluster that a context names.
+    fn changes_cluster(&self) -> bool {
+        match self {
+            Command::Registry(command) => command.changes_cluster(),
+            Command::Host(command) => !matches!(command, flux_host::Command::Hosts { command: None }),
+            Command::OnHosts(flags) => flags.changes_hosts(),
+            Command::Context(_) => false,
+            #[cfg(target_os = "linux")]
+            Command::Supervisor(_) => true,
+        }
     }
 
     /// Returns whether the command handles cancellation itself.
@@ -158,7 +172,7 @@ async fn parse_and_run(
         Console::new(err, false).log(&format!("warning: {warning}"));
     }
     let result = match resolved {
-        Ok(credentials) => dispatch(&args, credentials, out, err, stop).await,
+        Ok(target) => dispatch(&args, target, out, err, stop).await,
         Err(invalid) => Err(invalid),
     };
     match result {
@@ -213,8 +227,8 @@ fn parse_for_host(words: &[String]) -> Result<Option<flux_host::Command>, clap::
 }
 
 impl Args {
-    /// Returns the credentials, and sets the endpoints. `warnings` receives the settings that have no effect.
-    fn resolve(&mut self, local_nodes: LocalNodes, warnings: &mut Vec<String>) -> Result<Sources, CliError> {
+    /// Returns the cluster, and moves its endpoints to `self`. `warnings` receives the settings that have no effect.
+    fn resolve(&mut self, local_nodes: LocalNodes, warnings: &mut Vec<String>) -> Result<Target, CliError> {
         let mut choice = Choice {
             endpoints: &self.global.endpoints,
             credentials: &self.global.credentials,
@@ -222,7 +236,7 @@ impl Args {
             flags: &self.given,
             warnings,
         };
-        let Target { endpoints, credentials } = match &mut self.command {
+        let mut target = match &mut self.command {
             // These commands must work while a variable names a file that does not exist yet.
             Command::Registry(command) if command.is_offline() => choice.without_cluster(&[]),
             #[cfg(target_os = "linux")]
@@ -230,6 +244,10 @@ impl Args {
             #[cfg(target_os = "linux")]
             Command::Supervisor(flux_supervisor::Command::Reload(_)) => choice.without_cluster(&[]),
             Command::Context(command) => command.resolve(&mut choice)?,
+            Command::OnHosts(flags) if flags.is_init() => {
+                flags.context = choice.context_name(None)?;
+                choice.for_setup()
+            }
             _ => {
                 let mut target = choice.for_call()?;
                 if target.endpoints.is_empty() {
@@ -245,18 +263,19 @@ impl Args {
                 target
             }
         };
-        self.global.endpoints = endpoints;
+        self.global.endpoints = std::mem::take(&mut target.endpoints);
         if self.global.endpoints.is_empty() {
-            let endpoint = if credentials.has_tls_files() { ENDPOINT_DEFAULT_TLS } else { ENDPOINT_DEFAULT };
+            let endpoint =
+                if target.credentials.has_tls_files() { ENDPOINT_DEFAULT_TLS } else { ENDPOINT_DEFAULT };
             self.global.endpoints = vec![endpoint.to_owned()];
         }
-        Ok(credentials)
+        Ok(target)
     }
 }
 
 async fn dispatch(
     args: &Args,
-    credentials: Sources,
+    target: Target,
     out: &mut dyn Write,
     err: &mut dyn Write,
     stop: CancellationToken,
@@ -268,24 +287,46 @@ async fn dispatch(
     let has_endpoints =
         args.global.endpoints.iter().all(is_valid) && !args.global.endpoints.concat().trim().is_empty();
     let what = if has_endpoints { "cannot load the credentials" } else { "invalid --endpoints" };
-    let client = client(&args.global.endpoints, &credentials, timeout..slow_timeout)
-        .map_err(|error| CliError::call(what, error))?;
+    let Target { mut credentials, context, destinations, .. } = target;
+    let ssh = SshTunnel::new(destinations);
+    credentials.tunnel = ssh.clone().map(|tunnel| Arc::new(tunnel) as _);
+    let mut builder = builder(&args.global.endpoints, &credentials, timeout..slow_timeout);
+    if let Command::Context(_) = args.command {
+        // `login` replaces this client, after it may have fetched the CA.
+        builder = internal::without_system_ca(builder);
+    }
+    let client = builder.build().map_err(|error| CliError::call(what, error))?;
     let output = Output { json: matches!(args.global.output, Format::Json) };
     // A child of `run` shares the terminal, and its output would break a line that is being overwritten.
     let console = Console::new(err, io::stderr().is_terminal() && !args.command.is_supervisor());
     let mut session = Session {
         client,
-        endpoints: &args.global.endpoints,
+        endpoints: args.global.endpoints.clone(),
         credentials,
+        ssh,
         root: args.global.place.root.as_deref(),
         timeout,
         slow_timeout,
         output,
         out,
         console,
-        stop: stop.clone(),
+        stop,
     };
-    let session = &mut session;
+    if let Some(name) = context.filter(|_| args.command.changes_cluster() && contexts::all().len() > 1) {
+        session.log(&format!("using the context {name}"));
+    }
+    let result = Box::pin(complete(&mut session, args)).await;
+    if let Some(tunnel) = &session.ssh {
+        let failures = if result.is_err() { tunnel.failures() } else { Vec::new() };
+        failures.iter().for_each(|failure| session.log(&format!("warning: {failure}")));
+        tunnel.close().await;
+    }
+    result
+}
+
+/// Runs the command until it ends or is interrupted, and improves its error.
+async fn complete(session: &mut Session<'_>, args: &Args) -> Result<(), CliError> {
+    let stop = session.stop.clone();
     let running = Box::pin(run_command(session, args));
     let result = if args.command.handles_stop() {
         running.await

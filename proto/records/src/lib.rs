@@ -21,6 +21,7 @@ mod release;
 pub mod released_texts;
 pub mod rotation;
 pub mod slot;
+pub mod standby;
 mod table;
 #[cfg(test)]
 mod tests;

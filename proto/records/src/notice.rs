@@ -30,6 +30,8 @@ pub enum Notice<'a> {
     Route { service: &'a str, source: &'a str, name: &'a str, rejection: Option<&'a str> },
     /// A hash of the settings by which an access policy admits clients.
     Policy { name: &'a str, digest: &'a str },
+    /// A hash of a top-level key of the balancer's file that should be the same on all hosts.
+    Setting { key: &'a str, digest: &'a str },
     /// The state of the floating address on the balancer's host.
     Floating(FloatingAddress),
     /// The balancer ignores one of its registry addresses, because the node there belongs to the cluster `cluster_id`.
@@ -67,6 +69,8 @@ pub enum Topic<'a> {
     RoutesOf(&'a str),
     /// [`Notice::Policy`].
     Policies,
+    /// [`Notice::Setting`].
+    Settings,
     /// [`Notice::KeptRoutes`], [`Notice::KeptInternal`] and the notices of the next four topics.
     Balancer,
     /// [`Notice::Floating`].

@@ -13376,6 +13376,7 @@ pub struct StartDeployRequest {
     #[prost(bool, tag = "16")]
     pub allow_status_change: bool,
     /// How long the old version keeps running after the promotion, for its assets and for a rollback. At most 24 h.
+    /// 0 selects the old version's default, which its instances have in the metadata `flux-standby`.
     #[prost(uint32, tag = "17")]
     pub standby_ms: u32,
     /// Hold the requests, and stop the old version before the new one starts.
@@ -13389,6 +13390,9 @@ pub struct StartDeployRequest {
     /// Without it, such a call fails with FAILED_PRECONDITION, reason LOST_BALANCERS, from feature level 8 on.
     #[prost(bool, tag = "20")]
     pub ignore_lost_balancers: bool,
+    /// Stop the old version after the promotion, although it has a default standby.
+    #[prost(bool, tag = "21")]
+    pub no_standby: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -37795,6 +37795,9 @@ impl serde::Serialize for StartDeployRequest {
         if self.ignore_lost_balancers {
             len += 1;
         }
+        if self.no_standby {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.StartDeployRequest", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -37856,6 +37859,9 @@ impl serde::Serialize for StartDeployRequest {
         if self.ignore_lost_balancers {
             struct_ser.serialize_field("ignoreLostBalancers", &self.ignore_lost_balancers)?;
         }
+        if self.no_standby {
+            struct_ser.serialize_field("noStandby", &self.no_standby)?;
+        }
         struct_ser.end()
     }
 }
@@ -37899,6 +37905,8 @@ impl<'de> serde::Deserialize<'de> for StartDeployRequest {
             "queuedMs",
             "ignore_lost_balancers",
             "ignoreLostBalancers",
+            "no_standby",
+            "noStandby",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -37923,6 +37931,7 @@ impl<'de> serde::Deserialize<'de> for StartDeployRequest {
             StopFirst,
             QueuedMs,
             IgnoreLostBalancers,
+            NoStandby,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -37965,6 +37974,7 @@ impl<'de> serde::Deserialize<'de> for StartDeployRequest {
                             "stopFirst" | "stop_first" => Ok(GeneratedField::StopFirst),
                             "queuedMs" | "queued_ms" => Ok(GeneratedField::QueuedMs),
                             "ignoreLostBalancers" | "ignore_lost_balancers" => Ok(GeneratedField::IgnoreLostBalancers),
+                            "noStandby" | "no_standby" => Ok(GeneratedField::NoStandby),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -38004,6 +38014,7 @@ impl<'de> serde::Deserialize<'de> for StartDeployRequest {
                 let mut stop_first__ = None;
                 let mut queued_ms__ = None;
                 let mut ignore_lost_balancers__ = None;
+                let mut no_standby__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -38143,6 +38154,12 @@ impl<'de> serde::Deserialize<'de> for StartDeployRequest {
                             }
                             ignore_lost_balancers__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::NoStandby => {
+                            if no_standby__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("noStandby"));
+                            }
+                            no_standby__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -38169,6 +38186,7 @@ impl<'de> serde::Deserialize<'de> for StartDeployRequest {
                     stop_first: stop_first__.unwrap_or_default(),
                     queued_ms: queued_ms__,
                     ignore_lost_balancers: ignore_lost_balancers__.unwrap_or_default(),
+                    no_standby: no_standby__.unwrap_or_default(),
                 })
             }
         }

@@ -10,7 +10,7 @@ from operator import methodcaller
 from pathlib import Path
 
 from applications import append, django_project
-from hosts import AUTHORITY, invitation_in
+from hosts import AUTHORITY
 from machines import eventually
 from visitors import Visitor, visits
 from world import GUIDE, World, in_parallel
@@ -26,19 +26,16 @@ def commands(heading: str, page: Path = GUIDE) -> list[tuple[str, str]]:
 
 def follow(world: World, heading: str, page: Path = GUIDE) -> str:
     """Runs the commands of one section where it says, and returns their output."""
-    (first, second, third), output = world.hosts, ""
+    (first, _, third), output = world.hosts, ""
     places = {
         "every host": world.hosts,
         "the first host": [first],
-        "each other host": [second, third],
         "any host": [third],
         "your computer": [world.computer],
     }
     for place, block in commands(heading, page):
         script = block.replace("PASSWORD", world.password)
-        script = script.replace("--acme-email", f"--acme-directory https://{AUTHORITY}:14000/dir --acme-ca-file ca.pem --acme-email")
-        if "INVITATION" in script:
-            script = script.replace("INVITATION", invitation_in(output))
+        script = script.replace("--acme-email", f"--acme-directory https://{AUTHORITY}:14000/dir --acme-ca-file /root/ca.pem --acme-email")
         for hosts in [places[place]] if place == "every host" else [[host] for host in places[place]]:
             output += "\n" + "\n".join(in_parallel(methodcaller("run", script), hosts))
     print(output)

@@ -68,6 +68,32 @@ fn login_stores_a_context_that_flags_and_variables_override() {
 }
 
 #[test]
+fn second_cluster_gets_its_own_context_and_a_change_names_it() {
+    run(async {
+        let (production, _) = Machine::first("production", "").await;
+        let ((staging, _), laptop) = (Machine::first("staging", "").await, Machine::new("staging", "laptop"));
+        let user = async |line: &str| Outcome::of(&mut laptop.user_command(line)).await.ok();
+        let login = async |host: &Machine| {
+            let (hash, token) =
+                (text(&host.json("init").await["ca_hash"]), host.read("etc/flux/registry/root.token"));
+            let line = format!(
+                "login -o json --endpoints https://{}:8081 --ca-hash {hash} --token {token}",
+                host.address
+            );
+            text(&user(&line).await.json()["context"])
+        };
+        assert_eq!(login(&production).await, "default");
+        assert!(!user("kv put a 1").await.err.contains("context"));
+        assert_eq!(login(&staging).await, "default-2");
+        assert!(user("kv put a 2").await.err.contains("using the context default-2"));
+        assert_eq!(login(&production).await, "default");
+        let read = user("kv get a").await;
+        assert_eq!((read.out.trim(), &*read.err), ("1", ""));
+        assert_eq!(login(&staging).await, "default-2");
+    });
+}
+
+#[test]
 fn credentials_go_only_to_their_own_cluster() {
     run(async {
         let (first, _) = Machine::first("targets", "").await;

@@ -8,7 +8,7 @@ use std::{
 
 use tokio::net::{TcpListener, TcpStream};
 
-use super::machine::{Machine, Outcome};
+use super::machine::{Machine, Outcome, files};
 use crate::support::{EXE, TIMEOUT, eventually, run};
 
 const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/deploys/server.py");
@@ -56,11 +56,18 @@ exec {EXE} registryctl --root "$root" "$@"
     }
 
     async fn ctl(&self, line: &str, words: &[&str]) -> Outcome {
-        let (mut command, home) = (self.laptop.user_command(line), &self.laptop.home);
-        Outcome::of(
-            command.args(words).current_dir(home).env("PATH", format!("{}:/usr/bin:/bin", home.display())),
-        )
-        .await
+        self.run(self.laptop.user_command(line).args(words)).await
+    }
+
+    /// Runs a script that has `registryctl` commands.
+    async fn shell(&self, script: &str) -> Outcome {
+        let script = format!("registryctl() {{ \"$0\" registryctl --timeout 20s \"$@\"; }}\n{script}");
+        self.run(self.laptop.program("sh").args(["-ec", &script, EXE])).await
+    }
+
+    async fn run(&self, command: &mut tokio::process::Command) -> Outcome {
+        let home = &self.laptop.home;
+        Outcome::of(command.current_dir(home).env("PATH", format!("{}:/usr/bin:/bin", home.display()))).await
     }
 }
 
@@ -268,5 +275,106 @@ fn computer_that_has_only_a_tunnel_installs_and_deploys() {
         })
         .await;
         site.ctl("deploy web v2 --upload build --steps 100 --hold 0s", &[]).await.ok();
+    });
+}
+
+#[test]
+fn described_command_changes_nothing_and_dry_run_names_what_another_would() {
+    run(async {
+        let site = Site::new("describe").await;
+        let odd = "it's \"$HOME\" `x` \\ *\né";
+        let files = || site.hosts.each_ref().map(|host| files(&host.path("etc")));
+        // `install` adds --port, --follow, --pass-credentials, --stop-first and flags for the engine to these.
+        for (name, flags) in [
+            (
+                "web",
+                "--version v1 --route a.test --route b.test --env PIN=tiger --env OLD=1 --standby 10m --memory 1G",
+            ),
+            (
+                "api",
+                "--grant read:web,balance:pay --writable /srv/api/ --user www-data --no-capture --meta=-a=b",
+            ),
+            ("db", "--image db:1 --internal --tcp-port 15999 --writable /srv/db --memory 100MB"),
+        ] {
+            let words: &[&str] = if name == "db" {
+                &["--", "--label", odd, "--", ""]
+            } else {
+                &["--", "echo", odd, "", "$PORT"]
+            };
+            site.ctl(&format!("install {name} --on all {flags}"), words).await.ok();
+            let (before, line) =
+                (files(), site.ctl(&format!("describe {name} --on all"), &[]).await.ok().out);
+            assert!(
+                line.contains(&format!("registryctl install {name} --on all --")) && !line.contains("tiger"),
+                "{line}"
+            );
+            assert_eq!(line.starts_with("# Variables: OLD, PIN."), name == "web", "{line}");
+            let dry = site.shell(&line.replace(" --on all ", " --on all --dry-run ")).await.ok().out;
+            assert_eq!(dry.matches(&format!("{name} would not change")).count(), 2, "{line}{dry}");
+            site.shell(&line).await.ok();
+            assert!(files() == before, "{line}");
+        }
+
+        site.ctl("service set web --route a.test --route b.test", &[]).await.ok();
+        let (before, changed) =
+            (files(), "--version v1 --route a.test --route c.test --env PIN=lion --env NEW=1 -- true");
+        let dry = site.ctl(&format!("install web --on second --dry-run {changed}"), &[]).await.ok();
+        for expected in [
+            "second | web would get new copies",
+            "remove --standby 10m",
+            "remove --memory 1GiB",
+            "to `true`",
+            "add the variable NEW",
+            "change the variable PIN",
+            "add the route c.test",
+            "keep the variable OLD",
+            "keep the route b.test",
+        ] {
+            assert!(dry.out.contains(expected), "{expected}: {dry:#?}");
+        }
+        assert!(files() == before && !format!("{dry:?}").contains("lion"));
+        assert!(!site.ctl("routes", &[]).await.out.contains("c.test"));
+
+        let installed = site.ctl(&format!("install web --on second {changed}"), &[]).await.ok();
+        assert!(installed.err.contains("keeping the route b.test"), "{installed:#?}");
+        let lines = site.ctl("describe web --on all", &[]).await.ok().out;
+        assert!(
+            lines.contains("install web --on first --") && lines.contains("install web --on second --"),
+            "{lines}"
+        );
+
+        let printed =
+            site.ctl("exec web --on all -- sh -c", &[r#"printf '%s %s;' "$PIN" "$0""#, odd]).await.ok().out;
+        assert_eq!(printed.replace("Welcome!\n", ""), format!("tiger {odd};lion {odd};"));
+        site.ctl("exec web --on all -- sh -c", &["exit 42"]).await.fails(42, "was not tried on second");
+    });
+}
+
+#[test]
+fn doctor_names_a_setting_that_only_one_balancer_has() {
+    run(async {
+        let (mut first, _) = Machine::first("drift", "").await;
+        let mut second = Machine::new("drift", "second");
+        second.join(&first.invite("--roles balancer").await).await.ok();
+        first.start_balancer();
+        second.start_balancer();
+        let edit = |host: &Machine, limit: &str| {
+            let text = format!("{}\nmaxBodyBytes: {limit}\n", host.read("etc/flux/balancer.yaml"));
+            fs::write(host.path("etc/flux/balancer.yaml"), text).unwrap();
+        };
+        let differences = async || {
+            let report = first.ctl("doctor").await.out;
+            report
+                .lines()
+                .filter_map(|line| Some(line.split_once("the balancers have another ")?.1.to_owned()))
+                .collect::<String>()
+        };
+        edit(&second, "1MiB");
+        eventually("doctor names the key", TIMEOUT, async || {
+            differences().await == "`maxBodyBytes` on first than on second"
+        })
+        .await;
+        edit(&first, "1048576");
+        eventually("the warning ends", TIMEOUT, async || differences().await.is_empty()).await;
     });
 }

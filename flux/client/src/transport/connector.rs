@@ -2,11 +2,13 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures_util::FutureExt as _;
+use futures_util::future::{Either, select};
 use http::Uri;
 use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
@@ -19,10 +21,10 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::{self, AlertDescription, ClientConfig};
 use tower::{BoxError, Service, ServiceExt};
 
-use super::network::{Duplex, Network};
+use super::network::{Duplex, Network, Tunnel};
 use super::other_server::USE_CLIENT_PORT;
 use crate::Error;
-use crate::credentials::Tls;
+use crate::credentials::{Credentials, Tls};
 use crate::latency::Latency;
 
 /// The timeout of the TCP handshake, and again of the TLS handshake. Calls move on to another node much earlier.
@@ -50,6 +52,7 @@ pub(crate) struct Dialer {
     pub tls: Option<Tls>,
     /// `None` for the kernel's.
     pub network: Option<Arc<dyn Network>>,
+    pub tunnel: Option<Arc<dyn Tunnel>>,
 }
 
 /// The connector for tonic and hyper. It serves one node, and measures how long its handshakes take.
@@ -74,14 +77,15 @@ pub(super) struct Stream {
 enum Socket {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
-    OfNetwork(Box<dyn Duplex>),
+    Other(Box<dyn Duplex>),
 }
 
 /// Connects to `url` to find out whether TLS is why its requests fail. The HTTP libraries often report a rejected
 /// certificate only as a closed connection.
-pub(super) async fn diagnose(tls: &Tls, url: &str) -> Option<Error> {
+pub(super) async fn diagnose(credentials: &Credentials, url: &str) -> Option<Error> {
+    let tls = credentials.tls.as_ref()?;
     let uri: Uri = url.parse().ok().filter(is_https)?;
-    let dialer = Dialer { tls: Some(tls.clone()), network: None };
+    let dialer = Dialer { tls: Some(tls.clone()), network: None, tunnel: credentials.tunnel.clone() };
     let cause: BoxError = match Connector::new(dialer, Alpn::Http1, Arc::default()).connect(uri).await {
         Ok(mut stream) => timeout(ALERT_WAIT, stream.read_u8()).await.ok()?.err()?.into(),
         Err(error) => error,
@@ -116,12 +120,40 @@ impl Connector {
     }
 
     async fn connect(self, uri: Uri) -> Result<Stream, BoxError> {
-        let socket = match self.dial(&uri).await? {
-            Socket::Plain(tcp) if is_https(&uri) => self.secure(tcp, &uri).await?,
-            socket => socket,
+        let socket = match &self.dialer.tunnel {
+            Some(tunnel) if is_https(&uri) => self.connect_either(&**tunnel, &uri).boxed().await?,
+            _ => self.connect_directly(&uri).await?,
         };
         let latency = (self.alpn == Alpn::Http2).then_some(self.latency);
         Ok(Stream { socket, latency, opened_at: Some(Instant::now()) })
+    }
+
+    async fn connect_directly(&self, uri: &Uri) -> Result<Socket, BoxError> {
+        match self.dial(uri).await? {
+            Socket::Plain(tcp) if is_https(uri) => Ok(Socket::Tls(Box::new(self.secure(tcp, uri).await?))),
+            socket => Ok(socket),
+        }
+    }
+
+    /// Both ways include the TLS handshake, because the node's private address may belong to another machine here.
+    async fn connect_either(&self, tunnel: &dyn Tunnel, uri: &Uri) -> Result<Socket, BoxError> {
+        let tunnelled = async {
+            let began = Instant::now();
+            let stream =
+                tunnel.connect(uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(443)).await?;
+            self.latency.raise(began.elapsed());
+            Ok(Socket::Other(Box::new(self.secure(stream, uri).await?)))
+        };
+        let mut direct = pin!(self.connect_directly(uri));
+        match timeout(tunnel.head_start(), &mut direct).await {
+            Ok(Ok(socket)) => Ok(socket),
+            Ok(Err(_)) => tunnelled.await,
+            Err(_) => match select(direct, pin!(tunnelled)).await {
+                Either::Left((Ok(socket), _)) | Either::Right((Ok(socket), _)) => Ok(socket),
+                Either::Left((Err(_), tunnelled)) => tunnelled.await,
+                Either::Right((Err(error), direct)) => direct.await.or(Err(error)),
+            },
+        }
     }
 
     /// The first handshake waits for a slow network. The kernel repeats it less and less often, so short ones run beside
@@ -148,7 +180,7 @@ impl Connector {
     async fn dial_once(&self, uri: &Uri, limit: Duration) -> Result<Socket, BoxError> {
         let began = Instant::now();
         let socket = if let Some(network) = &self.dialer.network {
-            Socket::OfNetwork(timeout(limit, network.connect(uri.host().unwrap_or_default())).await??)
+            Socket::Other(timeout(limit, network.connect(uri.host().unwrap_or_default())).await??)
         } else {
             let mut connector = HttpConnector::new_with_resolver(Resolver(Arc::clone(&self.latency)));
             connector.enforce_http(false);
@@ -160,7 +192,7 @@ impl Connector {
         Ok(socket)
     }
 
-    async fn secure(&self, tcp: TcpStream, uri: &Uri) -> Result<Socket, BoxError> {
+    async fn secure<S: Duplex>(&self, stream: S, uri: &Uri) -> Result<TlsStream<S>, BoxError> {
         let (tls, began) = (
             self.dialer.tls.as_ref().ok_or("this client has no CA certificates; set REGISTRY_CA_FILE")?,
             Instant::now(),
@@ -171,7 +203,7 @@ impl Connector {
             Alpn::Http2 => vec![flux_tls::H2.to_vec()],
         };
         let name = flux_tls::server_name(uri.host().unwrap_or_default())?;
-        let handshake = Box::pin(TlsConnector::from(Arc::new(config)).connect(name, tcp));
+        let handshake = Box::pin(TlsConnector::from(Arc::new(config)).connect(name, stream));
         let stream =
             timeout(HANDSHAKE_TIMEOUT, handshake).await.map_err(|_| "the TLS handshake timed out")?;
         let stream = stream.map_err(|error| match error.kind() {
@@ -181,7 +213,7 @@ impl Connector {
             _ => error,
         })?;
         self.latency.raise(began.elapsed());
-        Ok(Socket::Tls(Box::new(stream)))
+        Ok(stream)
     }
 }
 
@@ -235,7 +267,7 @@ macro_rules! delegate {
         match &mut $stream.socket {
             Socket::Plain(stream) => Pin::new(stream).$method($($argument),*),
             Socket::Tls(stream) => Pin::new(stream).$method($($argument),*),
-            Socket::OfNetwork(stream) => Pin::new(stream).$method($($argument),*),
+            Socket::Other(stream) => Pin::new(stream).$method($($argument),*),
         }
     };
 }

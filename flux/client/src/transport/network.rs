@@ -1,7 +1,8 @@
-//! The interface by which a client reaches its nodes without the kernel's sockets.
+//! The interfaces by which a client reaches its nodes without a TCP connection of its own.
 
 use std::fmt::Debug;
 use std::io;
+use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -12,7 +13,16 @@ pub trait Network: Debug + Send + Sync {
     fn connect(&self, host: &str) -> BoxFuture<'static, io::Result<Box<dyn Duplex>>>;
 }
 
-/// A connection of a [`Network`].
+/// A second way to the nodes, such as SSH. Its connections use TLS as direct ones do, and the first that is ready is used.
+pub trait Tunnel: Debug + Send + Sync {
+    /// Returns how long a direct connection is tried alone.
+    fn head_start(&self) -> Duration;
+
+    /// Opens a connection to `port` of the node `host`, or fails within a limited time.
+    fn connect(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Box<dyn Duplex>>>;
+}
+
+/// A connection of a [`Network`] or a [`Tunnel`].
 pub trait Duplex: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin> Duplex for T {}

@@ -82,9 +82,9 @@ impl Connections {
         }
         // After a timeout, a diagnosis would only add another.
         if !timed_out
-            && let Some(tls) = &self.credentials.tls
             && let limit = BACKGROUND_TIMEOUT * 2 + self.latencies.of(node).allowance()
-            && let Ok(Some(error)) = timeout(limit, Box::pin(connector::diagnose(tls, &node.rest))).await
+            && let Ok(Some(error)) =
+                timeout(limit, Box::pin(connector::diagnose(&self.credentials, &node.rest))).await
         {
             return error;
         }

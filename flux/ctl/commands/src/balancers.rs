@@ -21,11 +21,11 @@ const SILENCE_WAIT: Duration = Duration::from_secs(20);
 #[allow(missing_docs, reason = "clap would put doc comments in the help")]
 pub struct Balancers {
     #[command(subcommand)]
-    command: Option<Command>,
+    pub(crate) command: Option<Command>,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+pub(crate) enum Command {
     /// Remove a balancer that is gone for good, so that nothing waits for it and no old copy is kept for it. Its host
     /// loses that role until a balancer starts there again.
     Remove {

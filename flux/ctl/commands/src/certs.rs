@@ -27,17 +27,17 @@ const STUCK_MS: u64 = 60_000;
 #[allow(missing_docs, reason = "clap would put doc comments in the help")]
 pub struct Certs {
     #[command(subcommand)]
-    command: Option<Command>,
+    pub(crate) command: Option<Command>,
 }
 
 #[derive(Debug, Subcommand)]
-enum Command {
+pub(crate) enum Command {
     /// Order a new certificate now, whatever its renewal time or back-off. The authority's rate limits still apply.
     Renew(Renew),
 }
 
 #[derive(Debug, Args)]
-struct Renew {
+pub(crate) struct Renew {
     /// The host name, as `certs` lists it.
     #[arg(required_unless_present = "all", conflicts_with = "all", value_parser = Host::configured)]
     name: Option<Host>,

@@ -14,6 +14,7 @@ mod pauses;
 mod policies;
 mod routes;
 mod seal_keys;
+mod settings;
 mod stale_balancers;
 mod tcp_ports;
 mod traffic;
@@ -48,10 +49,13 @@ The command changes nothing.";
 /// arrived.
 const NODE_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
+/// How often the checks run if the leader changes meanwhile.
+const EXAMINATIONS_MAX: usize = 2;
+
 /// The number of consequences that the text has below a finding. JSON has all.
 const CONSEQUENCES_MAX: usize = 8;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[allow(missing_docs, reason = "clap would put doc comments in the help")]
 pub struct Doctor {
     /// Also exit with 1 on a warning.
@@ -122,8 +126,37 @@ pub fn problems<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Vec<String>>
     })
 }
 
-/// `unchecked` is the severity if the services cannot be read.
+/// Examines the cluster under one leader. A check that fails during an election reports nothing, and a new leader does not yet
+/// know which programs are silent, so results from both sides of an election could miss a lasting fault.
+///
+/// `unchecked` is the severity if that does not succeed, or if the services cannot be read.
 async fn examine(session: &Session<'_>, unchecked: Severity) -> Vec<Entry> {
+    let mut entries = Vec::new();
+    for _ in 0..EXAMINATIONS_MAX {
+        let first_term;
+        (entries, first_term) = Box::pin(examine_once(session, unchecked)).await;
+        if entries.iter().any(|entry| entry.finding.severity == Severity::Problem) {
+            return entries;
+        }
+        let status = Box::pin(session.client.status()).await;
+        if status.is_ok_and(|status| status.value.leader_id != 0 && status.value.term == first_term) {
+            return entries;
+        }
+    }
+    let finding = Finding {
+        check: "quorum",
+        about: About::Cluster,
+        severity: unchecked,
+        message: "the leader has changed or stopped responding during the checks, so some are incomplete"
+            .to_owned(),
+        remedy: "run doctor again; if this persists, see the nodes' logs".to_owned(),
+    };
+    entries.push(finding.into());
+    entries
+}
+
+/// Also returns the leader's term at the start of the checks.
+async fn examine_once(session: &Session<'_>, unchecked: Severity) -> (Vec<Entry>, u64) {
     // Where clusters are mixed, the one with most of the addresses is examined, and the others are named.
     let members = internal::survey(&session.client).and_then(|()| session.client.members());
     match Box::pin(members).await {
@@ -164,32 +197,33 @@ async fn examine(session: &Session<'_>, unchecked: Severity) -> Vec<Entry> {
                 findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
                 findings.extend(Box::pin(routes::examine(&session.client)).await);
                 findings.extend(Box::pin(policies::examine(&session.client)).await);
+                findings.extend(Box::pin(settings::examine(session)).await);
                 findings.extend(Box::pin(tcp_ports::examine(&session.client)).await);
                 findings.extend(Box::pin(entry::examine(session)).await);
                 findings.extend(Box::pin(history::examine(&session.client)).await);
                 // This comes last, so that it knows of each host whose absence another check has noticed.
                 states = host_list::states(session).await;
             }
-            absent_hosts::group(findings, &states)
+            let leaders = cluster.responding().filter(|(_, facts)| facts.status.leader_id != 0);
+            let term = leaders.map(|(_, facts)| facts.status.term).max();
+            (absent_hosts::group(findings, &states), term.unwrap_or(0))
         }
         Err(error) => {
             let is_silent =
                 matches!(error.code(), Code::Unavailable | Code::Timeout) && error.kind() == ErrorKind::Other;
             let (_, message, mut remedy) =
-                CliError::call("cannot list the nodes", error).explain(session.endpoints);
+                CliError::call("cannot list the nodes", error).explain(&session.endpoints);
             if is_silent {
                 remedy += ". On a node from `init` or `join`, see `systemctl status flux-registry`";
             }
-            vec![
-                Finding {
-                    check: "reachability",
-                    about: About::Cluster,
-                    severity: Severity::Problem,
-                    message,
-                    remedy,
-                }
-                .into(),
-            ]
+            let finding = Finding {
+                check: "reachability",
+                about: About::Cluster,
+                severity: Severity::Problem,
+                message,
+                remedy,
+            };
+            (vec![finding.into()], 0)
         }
     }
 }

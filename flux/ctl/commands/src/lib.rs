@@ -140,6 +140,34 @@ impl Command {
         matches!(self, Command::Tls(_) | Command::Snapshot(snapshot::Command::Inspect { .. }))
     }
 
+    /// Returns whether the command can change anything in the cluster.
+    pub fn changes_cluster(&self) -> bool {
+        use Command::*;
+        match self {
+            Services
+            | Instances(_)
+            | Get { .. }
+            | Watch { .. }
+            | History(_)
+            | Deploys(_)
+            | Logs(_)
+            | Wait(_)
+            | Routes(_) => false,
+            Doctor(_) | Whoami | Tls(_) => false,
+            Balancers(what) => what.command.is_some(),
+            Certs(what) => what.command.is_some(),
+            Service(command) => !matches!(command, service::Command::Get { .. }),
+            Cluster(command) => !matches!(command, cluster::Command::Status),
+            Snapshot(command) => matches!(command, snapshot::Command::Restore(_)),
+            Token(command) => !matches!(command, tokens::Command::List),
+            Kv(command) => {
+                use kv::Command::{Export, Get, List, Locks, Watch};
+                !matches!(command, Get(_) | List(_) | Watch(_) | Export(_) | Locks { .. })
+            }
+            _ => true,
+        }
+    }
+
     /// Returns whether the command handles cancellation itself, because a signal is its normal end.
     pub fn handles_stop(&self) -> bool {
         match self {

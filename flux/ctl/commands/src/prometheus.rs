@@ -115,7 +115,7 @@ fn is_roots(path: &Path) -> bool {
 /// Returns whether the file has a token with `grant`.
 async fn is_valid(session: &Session<'_>, path: &Path, grant: &str) -> Result<bool, CliError> {
     let sources = Sources { token: Some(TokenSource::File(path.to_owned())), ..session.credentials.clone() };
-    let Ok(client) = client(session.endpoints, &sources, session.timeouts()) else { return Ok(false) };
+    let Ok(client) = client(&session.endpoints, &sources, session.timeouts()) else { return Ok(false) };
     match client.whoami().await {
         Ok(answer) => Ok(answer.value.grants.iter().any(|own| own == grant)),
         Err(error) if matches!(error.kind(), ErrorKind::Unauthenticated) => Ok(false),

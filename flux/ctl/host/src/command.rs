@@ -17,7 +17,7 @@ use crate::{backup, float, heartbeat, remote_server, service, upgrade};
 #[allow(missing_docs, reason = "clap would put doc comments in the help")]
 pub enum Command {
     /// Create a cluster on this host, with a registry node and a balancer, and print the command that adds more
-    /// hosts.
+    /// hosts. With --on, set up several hosts from this machine.
     #[command(after_help = init::HELP)]
     Init(Box<init::Init>),
     /// Create an invitation, and print the `join` command that uses it.
@@ -41,6 +41,9 @@ pub enum Command {
     /// Run a program as a systemd service of this host, and wait until it is ready.
     #[command(after_help = service::install::HELP)]
     Install(Box<service::install::Install>),
+    /// Print the `install` command of a service, with the names of its variables.
+    #[command(after_help = service::describe::HELP)]
+    Describe(service::describe::Describe),
     /// Drain and stop a service of this host, revoke its token and remove its unit. Its variables and data stay.
     Uninstall(service::uninstall::Uninstall),
     /// Run a command on this host with a service's user, directory, version and variables, or in its image.
@@ -188,6 +191,7 @@ pub fn run<'a>(
             }
             Command::Hosts { command: Some(HostsCommand::Reloaded { pid }) } => reloaded::run(*pid).await,
             Command::Install(flags) => Box::pin(service::install::run(session, layout, flags)).await,
+            Command::Describe(flags) => Box::pin(service::describe::run(session, layout, flags)).await,
             Command::Uninstall(flags) => Box::pin(service::uninstall::run(session, layout, flags)).await,
             Command::Upgrade(flags) => Box::pin(upgrade::run(session, layout, flags)).await,
             Command::Exec(flags) => Box::pin(service::exec::run(session, layout, flags)).await,

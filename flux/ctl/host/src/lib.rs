@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `command`, `portable` | The list of commands, on Linux and on other systems |
 //! | `membership` | `init`, `invite`, `join`, `hosts remove`, `recover` and `reset` |
-//! | `service` | `install`, `uninstall` and `exec` |
+//! | `service` | `install`, `describe`, `uninstall` and `exec` |
 //! | `upgrade`, `backup` | Upgrades, backups and restores |
 //! | `network`, `float` | A host's address and ports, and the floating address |
 //! | `heartbeat` | The requests that tell a monitor that the site is well |

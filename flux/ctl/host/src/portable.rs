@@ -15,6 +15,12 @@ pub enum Command {
         #[command(subcommand)]
         command: Option<HostsCommand>,
     },
+    /// Create a cluster of the machines in --on, or add them to it.
+    Init(Afar),
+    /// Print the `install` command of a service on the hosts in --on.
+    Describe(Afar),
+    /// Run a command with a service's user, directory, version and variables on the hosts in --on.
+    Exec(Afar),
     /// Run a program as a systemd service of the hosts in --on.
     Install(Afar),
     /// Drain, stop and remove a service on the hosts in --on.

@@ -5,6 +5,8 @@
 //! | `command_line` | Separating the flags for this machine from the command for the hosts |
 //! | `protocol`, `ssh` | The messages, and the connection to one host |
 //! | `archive`, `upload` | Packing a release, and sending it |
+//! | `setup`, `package` | `init --on`, and the package that it and `upgrade` bring |
+//! | `description`, `exec` | The output of `describe`, and `exec --on` |
 //! | `floating` | Moving VRRP to the visitors' network |
 //! | `originals` | Which files of variables this machine has sent |
 //! | `releases` | The uploaded releases on a host |
@@ -13,11 +15,15 @@
 
 pub(crate) mod archive;
 pub mod command_line;
+pub(crate) mod description;
+mod exec;
 pub(crate) mod floating;
 mod originals;
+mod package;
 pub(crate) mod protocol;
 #[cfg(target_os = "linux")]
 pub(crate) mod releases;
+pub(crate) mod setup;
 mod ssh;
 mod upload;
 
@@ -37,8 +43,9 @@ use proto::registry::v1 as wire;
 use ring::rand::{SecureRandom, SystemRandom};
 use serde_json::{Value, json};
 
+use self::package::Package;
 use self::protocol::{Inspection, Request, Sent, VARIABLES_SOURCE};
-use self::ssh::Scope;
+use self::ssh::{Connection, Scope};
 
 /// The longest URL of a heartbeat.
 pub(crate) const URL_BYTES_MAX: usize = 2_048;
@@ -63,6 +70,11 @@ pub struct OnHosts {
     env_file: Vec<PathBuf>,
     #[arg(long)]
     upload: Option<PathBuf>,
+    #[command(flatten)]
+    setup: setup::SetupFlags,
+    /// The context that `init --on` is to use or to create.
+    #[arg(skip)]
+    pub context: Option<String>,
     /// The command for the hosts.
     #[arg(last = true)]
     words: Vec<String>,
@@ -72,6 +84,8 @@ pub struct OnHosts {
 #[derive(Clone, Copy)]
 enum Kind<'a> {
     Install(&'a str),
+    Describe(&'a str),
+    Exec(&'a str),
     Uninstall(&'a str),
     Upgrade,
     Float,
@@ -90,6 +104,8 @@ impl<'a> Kind<'a> {
             ),
             ["install", service, ..] if !service.starts_with('-') => Ok(Kind::Install(service)),
             ["uninstall", service, ..] if !service.starts_with('-') => Ok(Kind::Uninstall(service)),
+            ["describe", service, ..] if !service.starts_with('-') => Ok(Kind::Describe(service)),
+            ["exec", service, ..] if !service.starts_with('-') => Ok(Kind::Exec(service)),
             ["upgrade", ..] => Ok(Kind::Upgrade),
             ["hosts", "heartbeat", ..] => Ok(Kind::Heartbeat),
             ["hosts", ..] => Ok(Kind::Float),
@@ -110,7 +126,9 @@ impl<'a> Kind<'a> {
                 has_role(host, "services")
                     && (host.services.is_empty() || host.services.iter().any(|it| admits(it, service)))
             }
-            Kind::Uninstall(service) => host.installed.iter().any(|it| it == service),
+            Kind::Describe(service) | Kind::Exec(service) | Kind::Uninstall(service) => {
+                host.installed.iter().any(|it| it == service)
+            }
             Kind::Upgrade => true,
             Kind::Float => has_role(host, "balancer"),
             Kind::Heartbeat => has_role(host, "node"),
@@ -121,6 +139,10 @@ impl<'a> Kind<'a> {
 /// Runs a command on each of the hosts in `--on`, one after the other.
 pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFuture<'a, Result<(), CliError>> {
     Box::pin(async move {
+        if flags.is_init() {
+            let context = flags.context.as_deref();
+            return Box::pin(setup::run(session, &flags.hosts.on, &flags.setup, &flags.words, context)).await;
+        }
         let (kind, mut sent) = (Kind::of(&flags.words)?, flags.variables()?);
         let mut words = flags.words.clone();
         if let (Kind::Heartbeat, Some(dash)) = (kind, words.iter_mut().find(|word| *word == "-")) {
@@ -134,9 +156,22 @@ pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFutu
             let hint = "`registryctl hosts` shows the hosts' roles and services".to_owned();
             return Err(CliError::NotFound { what: "--on all matches no host".to_owned(), hint });
         }
-        let mut connections = Box::pin(ssh::connect_all(session, &chosen, Scope::Everything)).await?;
+        let mut connections = match (kind, &flags.setup.package) {
+            (Kind::Exec(_), _) => return Box::pin(exec_on_each(session, &chosen, &words)).await,
+            (Kind::Upgrade, Some(path)) => {
+                Box::pin(send_package(session, &Package::open(path)?, &chosen)).await?
+            }
+            _ => Box::pin(ssh::connect_all(session, &chosen, Scope::Everything)).await?,
+        };
+        if let (Kind::Describe(service), false) = (kind, session.output.json) {
+            let mut wanted = all.iter().filter(|host| Kind::Install(service).applies_to(host));
+            let is_everywhere = wanted.all(|host| chosen.contains(host));
+            return Box::pin(describe(session, connections, words, is_everywhere)).await;
+        }
         if let Kind::Install(service) = kind {
-            originals::remember(session, service, &flags.env_file, false).await;
+            if flags.changes_hosts() {
+                originals::remember(session, service, &flags.env_file, false).await;
+            }
             let mut inspections: Vec<Inspection> = Vec::new();
             for connection in &mut connections {
                 inspections
@@ -148,14 +183,21 @@ pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFutu
                 .rev()
                 .max_by_key(|it| it.is_derived);
             sent.digest_key = Some(offered.map_or_else(new_key, |it| Ok(it.key.clone()))?);
-            if let Some(directory) = &flags.upload {
+            if let Some(directory) = flags.upload.as_ref().filter(|_| flags.changes_hosts()) {
                 Box::pin(upload::for_install(session, flags, directory, &mut connections, &inspections))
                     .await?;
             }
         }
         let request = Request::Run { words, is_json: session.output.json, sent };
         for (position, mut connection) in connections.into_iter().enumerate() {
-            match connection.ask::<String>(session, &request).await {
+            let run = async {
+                if flags.setup.package.is_some() {
+                    connection =
+                        Box::pin(install_package(session, &mut connection, &chosen[position])).await?;
+                }
+                connection.ask::<String>(session, &request).await
+            };
+            match run.await {
                 Ok(output) => print(session, &chosen[position].name, &output)?,
                 Err(error) => {
                     name_progress(session, &chosen, position);
@@ -165,7 +207,9 @@ pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFutu
             connection.close(session).await;
         }
         match kind {
-            Kind::Install(service) => originals::remember(session, service, &flags.env_file, true).await,
+            Kind::Install(service) if flags.changes_hosts() => {
+                originals::remember(session, service, &flags.env_file, true).await;
+            }
             Kind::Float if !flags.words.iter().any(|word| word == "--remove") => {
                 Box::pin(floating::move_vrrp(session, &chosen, &request)).await?;
             }
@@ -175,7 +219,75 @@ pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFutu
     })
 }
 
+async fn exec_on_each(session: &Session<'_>, hosts: &[wire::Host], words: &[String]) -> Result<(), CliError> {
+    for (position, host) in hosts.iter().enumerate() {
+        if hosts.len() > 1 {
+            session.log(&format!("running the command on {}", host.name));
+        }
+        exec::run(session, host, words).await.inspect_err(|_| name_progress(session, hosts, position))?;
+    }
+    Ok(())
+}
+
+async fn describe(
+    session: &mut Session<'_>,
+    mut connections: Vec<Connection>,
+    words: Vec<String>,
+    is_everywhere: bool,
+) -> Result<(), CliError> {
+    let (request, mut all) = (Request::Run { words, is_json: true, sent: Sent::default() }, Vec::new());
+    for connection in &mut connections {
+        let output: String = connection.ask(session, &request).await?;
+        connection.close(session).await;
+        let invalid = |error| CliError::Other(format!("invalid response from {}: {error}", connection.host));
+        all.push((connection.host.as_str(), serde_json::from_str(&output).map_err(invalid)?));
+    }
+    session.print(&description::merged(&all, is_everywhere))
+}
+
+/// Brings the package to every host before any is changed.
+async fn send_package(
+    session: &Session<'_>,
+    package: &Package<'_>,
+    hosts: &[wire::Host],
+) -> Result<Vec<Connection>, CliError> {
+    let mut connections = Vec::new();
+    for host in hosts {
+        let mut connection =
+            package.connect(session, &host.name, &ssh::destination(session, host).await).await?;
+        connection.greet(session, host).await?;
+        connections.push(connection);
+    }
+    Ok(connections)
+}
+
+/// Installs the package that `connection` has brought, and returns a connection that the installed program serves.
+async fn install_package(
+    session: &Session<'_>,
+    connection: &mut Connection,
+    host: &wire::Host,
+) -> Result<Connection, CliError> {
+    connection.ask::<()>(session, &Request::InstallPackage { updates_lists: false }).await?;
+    connection.close(session).await;
+    let destination = ssh::destination(session, host).await;
+    let mut installed = Connection::open(session, &host.name, &destination, ssh::SERVER, Scope::Everything)?;
+    // The first connection has verified the host, which has been changed since.
+    installed.is_greeted = true;
+    Ok(installed)
+}
+
 impl OnHosts {
+    /// Returns whether the command is `init`, which needs no cluster.
+    pub fn is_init(&self) -> bool {
+        self.words.first().is_some_and(|word| word == "init")
+    }
+
+    /// Returns whether the command does more than read.
+    pub fn changes_hosts(&self) -> bool {
+        let mut own = self.words.iter().take_while(|word| *word != "--");
+        self.words.first().is_none_or(|word| word != "describe") && !own.any(|word| word == "--dry-run")
+    }
+
     /// Reads the variables on this machine.
     fn variables(&self) -> Result<Sent, CliError> {
         let invalid = |what| CliError::Usage { what, hint: String::new() };

@@ -1,29 +1,41 @@
 //! The hidden command `over-ssh`, which serves the [requests](crate::remote::protocol) of `--on` and `--upload` on one host.
 
+mod commands;
+mod package;
+mod setup;
+
 use std::io::{self, BufRead, Read};
 use std::os::unix::process::CommandExt;
+use std::path::PathBuf;
 
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use clap::Args;
 use flux_session::host::layout::Layout;
-use flux_session::output::Output;
-use flux_session::output::console::Console;
 use flux_session::{CliError, Session};
 use nix::unistd::geteuid;
 use serde::Serialize;
 
+use self::setup::Setup;
 use super::config::record::Record;
 use super::remote::releases::Releases;
 use super::service::install::Install;
 use super::{Command, HostsCommand, Parser, service};
 use crate::float::vrrp;
 use crate::remote::archive;
-use crate::remote::protocol::{LINE_BYTES_MAX, Place, REPLY_PREFIX, Request, Sent};
+use crate::remote::protocol::{Execution, LINE_BYTES_MAX, Place, REPLY_PREFIX, Request, Sent};
 
 #[derive(Debug, Args)]
 pub struct OverSsh {
     /// Only store releases of the services that are installed. A rule of sudo can allow just this form.
     #[arg(long)]
     uploads_only: bool,
+    /// The package from which this program was unpacked.
+    #[arg(long, conflicts_with = "uploads_only")]
+    package: Option<PathBuf>,
+    /// Run the `exec` that this argument encodes, instead of serving requests.
+    #[arg(long, conflicts_with_all = ["uploads_only", "package"])]
+    exec: Option<String>,
 }
 
 pub(super) async fn run(
@@ -35,17 +47,24 @@ pub(super) async fn run(
     if layout.is_system && !geteuid().is_root() {
         let mut sudo = std::process::Command::new("sudo");
         sudo.args(["-n", "/usr/bin/registryctl", "over-ssh"])
-            .args(flags.uploads_only.then_some("--uploads-only"));
+            .args(flags.uploads_only.then_some("--uploads-only"))
+            .args(flags.exec.iter().map(|argument| format!("--exec={argument}")));
         return Err(CliError::Other(format!(
             "this user is not root, and sudo does not start: {}",
             sudo.exec()
         )));
     }
-    let record = Record::complete(layout)?;
-    layout.connect(session, &layout.endpoints()?)?;
+    if let Some(argument) = &flags.exec {
+        return Box::pin(execute(session, layout, argument, parser)).await;
+    }
+    let mut setup = Setup { layout, parser, has_package: flags.package.is_some(), listeners: Vec::new() };
     while let Some(request) = next_request().await? {
         match request {
-            Request::Greet { name, address } => reply(session, &greet(&record, &name, &address)?)?,
+            Request::Greet { name, address } => {
+                greet(&Record::complete(layout)?, &name, &address)?;
+                layout.connect(session, &layout.endpoints()?)?;
+                reply(session, &())?;
+            }
             Request::Store { place, version, archive, left_out }
                 if !flags.uploads_only || matches!(place, Place::Service(_)) =>
             {
@@ -75,12 +94,24 @@ pub(super) async fn run(
                 io::copy(&mut packed.file, session.out).and_then(|_| session.out.flush()).map_err(failed)?;
             }
             Request::ProbeVrrp => {
-                let obstacle = Box::pin(vrrp::probe(session, layout, &record)).await?;
+                let obstacle = Box::pin(vrrp::probe(session, layout, &Record::complete(layout)?)).await?;
                 reply(session, &obstacle)?;
             }
             Request::StopVrrp => {
-                Box::pin(vrrp::stand_down(session, layout, &record)).await?;
+                Box::pin(vrrp::stand_down(session, layout, &Record::complete(layout)?)).await?;
                 reply(session, &())?;
+            }
+            Request::InstallPackage { updates_lists } => {
+                let path = flags
+                    .package
+                    .as_ref()
+                    .ok_or_else(|| CliError::Other("no package was sent".to_owned()))?;
+                Box::pin(package::install(session, path, updates_lists)).await?;
+                reply(session, &())?;
+            }
+            Request::Setup(step) => {
+                let value = Box::pin(setup.serve(session, step)).await?;
+                reply(session, &value)?;
             }
             Request::Run { words, is_json, sent } => {
                 let output = Box::pin(run_command(session, &words, is_json, sent, parser)).await?;
@@ -138,20 +169,31 @@ fn releases<'a>(layout: &'a Layout, place: &Place, parser: Parser) -> Result<Rel
 }
 
 fn parse(words: &[String], parser: Parser) -> Result<Command, CliError> {
-    let usage = |what: String| CliError::Usage { what, hint: String::new() };
-    let first_line =
-        |error: clap::Error| error.to_string().split("\n\n").next().unwrap_or_default().replace('\n', " ");
-    match parser(words).map_err(|error| usage(first_line(error)))? {
+    match commands::parse(words, parser)? {
         Some(
             command @ (Command::Install(_)
+            | Command::Describe(_)
             | Command::Uninstall(_)
             | Command::Upgrade(_)
             | Command::Hosts { command: Some(HostsCommand::Float(_) | HostsCommand::Heartbeat(_)) }),
         ) => Ok(command),
-        _ => Err(usage(
-            "only install, uninstall, upgrade, `hosts float` and `hosts heartbeat` take --on".to_owned(),
-        )),
+        _ => Err(CliError::Usage { what: "this command does not take --on".to_owned(), hint: String::new() }),
     }
+}
+
+/// Serves `--exec`.
+async fn execute(
+    session: &Session<'_>,
+    layout: &Layout,
+    argument: &str,
+    parser: Parser,
+) -> Result<(), CliError> {
+    let invalid = || CliError::Other("the argument of --exec is invalid".to_owned());
+    let decoded = URL_SAFE_NO_PAD.decode(argument).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+    let Execution { name, address, words } = decoded.ok_or_else(invalid)?;
+    greet(&Record::complete(layout)?, &name, &address)?;
+    let Some(Command::Exec(flags)) = commands::parse(&words, parser)? else { return Err(invalid()) };
+    Box::pin(service::exec::run(session, layout, &flags)).await
 }
 
 fn parse_install(words: &[String], parser: Parser) -> Result<Box<Install>, CliError> {
@@ -183,20 +225,5 @@ async fn run_command(
         let _ = io::copy(&mut io::stdin(), &mut io::sink()); // an error ends the input too
         stop.cancel();
     });
-    let (mut out, mut err) = (Vec::new(), io::stderr());
-    let mut inner = Session {
-        client: session.client.clone(),
-        credentials: session.credentials.clone(),
-        output: Output { json },
-        out: &mut out,
-        console: Console::new(&mut err, false),
-        stop: session.stop.clone(),
-        endpoints: session.endpoints,
-        root: session.root,
-        timeout: session.timeout,
-        slow_timeout: session.slow_timeout,
-    };
-    Box::pin(super::run(&mut inner, &command, parser)).await?;
-    drop(inner);
-    Ok(String::from_utf8_lossy(&out).into_owned())
+    commands::capture(session, &command, json, parser).await
 }

@@ -2,7 +2,8 @@
 //!
 //! | Module | Job |
 //! |---|---|
-//! | `install`, `uninstall`, `exec` | The commands |
+//! | `install`, `describe`, `uninstall`, `exec` | The commands |
+//! | `definition`, `dry_run` | The command that its files stand for, and how another differs from that |
 //! | `run_flags`, `routes` | The flags that `install` passes to `run`, and the routes among them |
 //! | `upkeep` | Its part in `reset` and `hosts address` |
 //! | `restore` | Installing it again from a backup |
@@ -16,6 +17,9 @@
 mod account;
 mod acl;
 mod comparison;
+mod definition;
+pub(super) mod describe;
+mod dry_run;
 pub(super) mod exec;
 pub(super) mod findings;
 mod hints;

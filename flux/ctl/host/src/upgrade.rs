@@ -29,10 +29,11 @@ use super::service::restart::Restarts;
 use super::service::upkeep;
 use super::system::changes::Changes;
 
-pub(super) const HELP: &str = "Example:
+pub(super) const HELP: &str = "Examples:
+  registryctl upgrade --on all --package flux_*.deb
   apt-get install ./flux_*.deb && registryctl upgrade
 
-Run it on every host, at once or in any order, or give --on all. The hosts take turns, and a repetition skips what is done.
+Without --on, run it on every host, at once or in any order. The hosts take turns, and a repetition skips what is done.
 The programs of services keep running. One whose supervisor is of 0.1.2 restarts, and the balancers hold its
 requests if no other host serves it.";
 
@@ -54,6 +55,9 @@ pub struct Upgrade {
     add_settings: bool,
     #[command(flatten)]
     _on: crate::remote::On,
+    /// With --on, first install this Debian package of flux on each host.
+    #[arg(long = "package", value_name = "FILE", requires = "on")]
+    _package: Option<PathBuf>,
 }
 
 pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgrade) -> Result<(), CliError> {

@@ -10,6 +10,7 @@ pub mod host;
 pub mod output;
 pub mod registry;
 mod session;
+pub mod ssh;
 
 pub use self::error::CliError;
-pub use self::session::{Session, client};
+pub use self::session::{Session, builder, client};

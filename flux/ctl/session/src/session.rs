@@ -6,21 +6,24 @@ use std::path::Path;
 use std::time::Duration;
 
 use flux_client::internal::{self, Call, Sources};
-use flux_client::{Answer, Client, Error};
+use flux_client::{Answer, Builder, Client, Error};
 use tokio_util::sync::CancellationToken;
 
 use crate::CliError;
 use crate::output::Output;
 use crate::output::console::Console;
+use crate::ssh::SshTunnel;
 
 /// The client, options and output streams shared by all commands.
 pub struct Session<'a> {
     /// The client for calls to the registry.
     pub client: Client,
-    /// The URLs of the nodes that the command started with.
-    pub endpoints: &'a [String],
+    /// The URLs of the nodes that `client` has started with.
+    pub endpoints: Vec<String>,
     /// The token and the TLS files of `client`.
     pub credentials: Sources,
+    /// The way to the hosts of a context that has SSH destinations. `credentials` has it too.
+    pub ssh: Option<SshTunnel>,
     /// The value of `--root`.
     pub root: Option<&'a Path>,
     /// How long each call may take.
@@ -88,7 +91,7 @@ impl Session<'_> {
 
     /// Writes an error that does not end the command, with its hint. Returns its exit code and its message.
     pub fn log_error(&self, error: CliError) -> (u8, String) {
-        let (code, what, hint) = error.explain(self.endpoints);
+        let (code, what, hint) = error.explain(&self.endpoints);
         [&what, &hint].iter().filter(|text| !text.is_empty()).for_each(|text| self.log(text));
         (code, what)
     }
@@ -100,8 +103,13 @@ pub fn client(
     credentials: &Sources,
     timeouts: Range<Duration>,
 ) -> Result<Client, Error> {
+    builder(endpoints, credentials, timeouts).build()
+}
+
+/// Returns the builder of a [`client`].
+pub fn builder(endpoints: &[String], credentials: &Sources, timeouts: Range<Duration>) -> Builder {
     let builder = Client::builder(endpoints).name(operator()).call_timeout(timeouts.start);
-    internal::for_operator(builder, credentials.clone(), timeouts.end).build()
+    internal::for_operator(builder, credentials.clone(), timeouts.end)
 }
 
 /// Returns the actor recorded for writes: the program, user and host names.

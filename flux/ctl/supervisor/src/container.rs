@@ -154,7 +154,7 @@ impl Container {
             let mut listen = port::listen_address(instance);
             if !words.has_host_network() {
                 listen = (Ipv4Addr::UNSPECIFIED, flags.container_port.unwrap_or(instance.port)).into();
-                let published = Published::find(flags, instance, session.endpoints).await?;
+                let published = Published::find(flags, instance, &session.endpoints).await?;
                 if !self.image.has_warned.replace(true) {
                     published.warning().iter().for_each(|text| session.log(text));
                 }

@@ -155,8 +155,9 @@ impl Links {
         let [mut out, mut err] = [(); 2].map(|()| Log(self.trace.clone(), party));
         let mut session = Session {
             client: self.attach(builder, party, &gone).build().expect("the settings are valid"),
-            endpoints: &endpoints,
+            endpoints: endpoints.clone(),
             credentials: Sources::default(),
+            ssh: None,
             root: None,
             timeout: Duration::from_secs(5),
             slow_timeout: SLOW_CALL_TIMEOUT,

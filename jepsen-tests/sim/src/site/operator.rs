@@ -116,8 +116,10 @@ pub async fn release(site: Rc<Site>, service: Rc<Service>) {
                 service.exclusive_versions.borrow_mut().insert(version.clone());
             } else {
                 line += " --steps 50,100";
-                has_standby = site.one_in(6);
-                line.extend(has_standby.then_some(" --standby 5s"));
+                let standby = site.pick(&["", "", "", "", " --standby 0s", " --standby 5s"]);
+                has_standby =
+                    if standby.is_empty() { service.has_default_standby } else { standby.ends_with("5s") };
+                line += standby;
             }
         }
         let began = Instant::now();

@@ -56,6 +56,8 @@ pub struct Service {
     pub name: &'static str,
     pub copies: u32,
     pub is_worker: bool,
+    /// Whether the supervisors have `--standby`.
+    pub has_default_standby: bool,
     pub stops_first: bool,
     pub has_migration: bool,
     /// The last version that the operator has seen recorded.
@@ -203,6 +205,7 @@ impl Site {
                 name,
                 copies: if rng.u8(..4) == 0 { 2 } else { 1 },
                 is_worker: name != "web" && rng.bool(),
+                has_default_standby: rng.u8(..6) == 0,
                 stops_first: rng.u8(..4) == 0,
                 has_migration: rng.u8(..4) == 0,
                 version: FIRST_VERSION.to_owned().into(),

@@ -107,7 +107,23 @@ async fn install(site: &Site<'_>, host: Host) -> anyhow::Result<()> {
     for service in Service::SUPERVISED.into_iter().filter(|service| site.layout.runs(*service, host)) {
         let words = ["install", service.name(), "--version", FIRST_VERSION, "--", &program];
         repeat(site, (Role::Node(host), &site.root(host)), &words).await?;
+        check_description(site, host, service).await?;
     }
+    Ok(())
+}
+
+/// The command that `describe` prints must change nothing. Earlier releases lack it.
+async fn check_description(site: &Site<'_>, host: Host, service: Service) -> anyhow::Result<()> {
+    if !ctl::help(site, "install").await?.contains("--dry-run") {
+        return Ok(());
+    }
+    let (role, root) = (Role::Node(host), site.root(host));
+    let description = repeat(site, (role, &root), &["describe", service.name()]).await?;
+    let part = |key: &str| description[key].as_array().into_iter().flatten().filter_map(Value::as_str);
+    let start = ["install", service.name(), "--dry-run"].into_iter();
+    let words = Vec::from_iter(start.chain(part("flags")).chain(["--"]).chain(part("command")));
+    let result = repeat(site, (role, &root), &words).await?;
+    anyhow::ensure!(result["action"] == "none", "`{}` would change the service: {result}", words.join(" "));
     Ok(())
 }
 

@@ -18,8 +18,9 @@ const REFUSED: &str = "refused";
 // In `Table::Placements`, this follows the service. The service's own token can therefore read it.
 const RESPONSE_TIMEOUT: &str = "\tresponse-timeout";
 
-// The prefix of the keys in `Table::Hosts`.
+// The prefixes of the keys in `Table::Hosts`.
 const POLICY: &str = "policy/";
+const SETTING: &str = "setting/";
 
 // The prefixes of the keys in `Table::Claims`.
 const FLOATING: &str = "float/";
@@ -70,6 +71,7 @@ impl<'a> Notice<'a> {
                 encoded(Routes, format!("{service}\t\t{source}\t{name}"), rejection.unwrap_or(""))
             }
             Notice::Policy { name, digest } => encoded(Hosts, format!("{POLICY}{name}"), digest),
+            Notice::Setting { key, digest } => encoded(Hosts, format!("{SETTING}{key}"), digest),
             Notice::Floating(FloatingAddress { address, is_held, can_take, guard }) => {
                 // Release 0.1.4 reads the two flags, and ignores what follows.
                 let json = |status| serde_json::to_string(&status).expect("the fields are plain data");
@@ -115,7 +117,11 @@ impl<'a> Notice<'a> {
         match table {
             Table::Deploys => decode_traffic(key, text),
             Table::Routes => decode_route(key, text),
-            Table::Hosts => Some(Notice::Policy { name: key.strip_prefix(POLICY)?, digest: text }),
+            Table::Hosts => match split_prefix(key)? {
+                (POLICY, name) => Some(Notice::Policy { name, digest: text }),
+                (SETTING, key) => Some(Notice::Setting { key, digest: text }),
+                _ => None,
+            },
             Table::Claims => decode_balancer(key, text),
             Table::Certificates => decode_certificate(key, text),
             Table::Placements => Some(Notice::ResponseTimeout {
@@ -202,7 +208,7 @@ impl Topic<'_> {
         match self {
             Topic::Traffic | Topic::TrafficOf(_) => Table::Deploys,
             Topic::RoutesOf(_) => Table::Routes,
-            Topic::Policies => Table::Hosts,
+            Topic::Policies | Topic::Settings => Table::Hosts,
             Topic::ResponseTimeouts => Table::Placements,
             Topic::Balancer
             | Topic::FloatingAddresses
@@ -220,6 +226,7 @@ impl Topic<'_> {
             Topic::TrafficOf(service) => format!("{service}\t"),
             Topic::RoutesOf(service) => format!("{service}\t\t"),
             Topic::Policies => POLICY.to_owned(),
+            Topic::Settings => SETTING.to_owned(),
             Topic::FloatingAddresses => FLOATING.to_owned(),
             Topic::OtherClusters => OTHER_CLUSTER.to_owned(),
             Topic::ClosedPorts => CLOSED_PORT.to_owned(),

@@ -32,6 +32,7 @@ fn notices_keep_their_released_encodings() {
         (route(None), Topic::RoutesOf(service), Routes, "web\t\tfile\ta.test/app", ""),
         (route(Some("bad")), Topic::RoutesOf(service), Routes, "web\t\tfile\ta.test/app", "bad"),
         (Notice::Policy { name: "staff", digest: "0f" }, Topic::Policies, Hosts, "policy/staff", "0f"),
+        (Notice::Setting { key: "via", digest: "0f" }, Topic::Settings, Hosts, "setting/via", "0f"),
         (Notice::Floating(floating), Topic::FloatingAddresses, Claims, "float/192.0.2.1", "true false"),
         (Notice::Floating(guarded), Topic::FloatingAddresses, Claims, "float/192.0.2.1",
             r#"true false {"obstacle":"fault","isCutOff":false,"network":"cluster","visitorsAddress":null,"hasTakeover":false}"#),

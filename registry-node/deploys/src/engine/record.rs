@@ -23,7 +23,7 @@ pub const HISTORY_MAX: usize = 20;
 /// The maximum number of steps.
 const STEPS_MAX: usize = 10;
 /// The maximum of each duration in a plan.
-const DURATION_MAX: Duration = Duration::from_hours(24);
+pub(super) const DURATION_MAX: Duration = Duration::from_hours(24);
 /// The maximum size of a deploy's row. One command has room for it, the next deploy and the service's row.
 const ROW_BYTES_MAX: usize = 19 << 10;
 /// The maximum number of notes, of hosts and of instances to stop that a deploy stores.
@@ -70,6 +70,9 @@ pub struct DeployPlan {
     /// Whether it goes ahead although lost balancers may lose requests. It has an effect from feature level 8 on.
     #[serde(default, with = "level_5")]
     pub ignores_lost: bool,
+    /// Whether the caller has declined the service's default standby. Only the start of the deploy reads it.
+    #[serde(skip)]
+    pub declines_standby: bool,
 }
 
 impl Default for DeployPlan {
@@ -88,6 +91,7 @@ impl Default for DeployPlan {
             standby_ms: 0,
             stop_first: false,
             ignores_lost: false,
+            declines_standby: false,
         }
     }
 }

@@ -4,7 +4,7 @@ use std::{fs, time::Duration};
 
 use flux::DeployPhase;
 
-use super::{Site, Traffic, full_size, result};
+use super::{Site, Traffic, full_size, one_node, result};
 use crate::support::{steady, with_cluster};
 
 /// Deploys `version`, and checks that it is rolled back with `evidence` and that no request fails.
@@ -88,5 +88,20 @@ fn good_release_is_promoted_while_both_versions_fail() {
         site.expect(0, "deploy web flaky2 --hold 5s").await;
         assert_eq!(site.versions().await, ["flaky2"; 3]);
         assert!(traffic.finish(&["flaky1", "flaky2"]).await.len() > 100, "the outage did not happen");
+    });
+}
+
+#[test]
+fn default_standby_applies_to_the_deploys_that_can_have_one() {
+    with_cluster(one_node("default_standby"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1 --standby 1h").await;
+        assert!(site.deploy(0, "good2").await.contains("good1 stays on standby for 1h"));
+        assert_eq!(site.versions().await, ["good1", "good2"]);
+        site.expect(0, "rollback web").await;
+        site.settle("good1", 1).await;
+        site.deploy(0, "good3 --standby 0s").await;
+        site.settle("good3", 1).await;
+        site.expect(0, "deploy web good4 --stop-first --hold 1s").await;
+        site.settle("good4", 1).await;
     });
 }

@@ -66,7 +66,7 @@ pub struct Start {
     #[arg(long)]
     no_pin: bool,
     /// Keep the old version running for this long after the deploy. It still serves its static files, and a rollback
-    /// is immediate.
+    /// is immediate [default: that of `install`, or 0s].
     #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "stop_first")]
     standby: Option<Duration>,
     /// Hold the requests and stop the old version before the new one starts, for a program that cannot run twice.
@@ -200,8 +200,10 @@ impl Start {
             .steps(self.steps.0.clone())
             .hold(self.hold)
             .max_errors(self.max_errors)
-            .min_requests(self.min_requests.unwrap_or(0))
-            .standby(self.standby.unwrap_or_default());
+            .min_requests(self.min_requests.unwrap_or(0));
+        if let Some(standby) = self.standby {
+            options = options.standby(standby);
+        }
         if self.stop_first {
             options = options.stop_first();
         }

@@ -90,7 +90,10 @@ fn differences(name: &str, service: &Availability) -> Vec<Finding> {
         )
     });
     let known = service.differences().into_iter().map(|difference| format!("{name} has {difference}"));
-    let remedy = format!("unless that is intended, repeat `registryctl install {name}` with --on all");
+    let remedy = format!(
+        "`registryctl describe {name} --on all` shows each host's flags and variables; unless the difference is intended, repeat \
+         `registryctl install {name}` with --on all, and with --unset-env for a variable that only some hosts have"
+    );
     let finding = |message| Finding {
         check: "copies",
         about: About::Cluster,

@@ -129,7 +129,7 @@ pub(super) async fn call(
     request: wire::ReportBackupRequest,
 ) -> Result<wire::ReportBackupResponse, CliError> {
     let token = Some(TokenSource::File(layout.path(layout::HOST_TOKEN)));
-    let sources = Sources { token, ca_file: Some(layout.path(layout::CA)), certificate: None };
+    let sources = Sources { token, ca_file: Some(layout.path(layout::CA)), ..Sources::default() };
     let answer = async { internal::call(&client(endpoints, &sources, session.timeouts())?, request).await };
     let what = "cannot ask the registry about backups";
     let explain = |error: Error| match error.code() {

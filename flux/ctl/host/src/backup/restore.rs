@@ -23,12 +23,12 @@ use crate::service;
 use crate::system::changes::Changes;
 use crate::system::failpoint;
 
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct RestoreFlags {
     /// Restore the host's settings and services from a file that `registryctl backup` has written. `init` also
     /// rebuilds the cluster from it.
     #[arg(long, value_name = "FILE", requires = "backup_key")]
-    restore: Option<PathBuf>,
+    pub(crate) restore: Option<PathBuf>,
     /// The file with the private key of the backups.
     #[arg(long, value_name = "KEY", requires = "restore")]
     backup_key: Option<PathBuf>,

@@ -15,6 +15,9 @@ const BEGIN: &str = "# `registryctl install` replaces the lines up to the next c
 const END: &str = "# Give variables with `install --env-file`. Any that follow here have systemd's syntax, and reach no container.\n";
 const END_OF_0_1_2: &str = "# Variables for the program may follow. `systemctl reload` applies them.\n";
 
+/// The start of the comment with the flags of `install` that the supervisor does not get. JSON follows.
+const OTHER_FLAGS: &str = "# For `registryctl describe`: ";
+
 /// The drop-in of a service with `--image`. The words after `--` are the engine's, and the engine needs root.
 pub(crate) const IMAGE_DROP_IN: &str = "# Written by `registryctl install`.
 [Unit]
@@ -37,12 +40,17 @@ pub(crate) fn is_own_variable(name: &str) -> bool {
 
 /// Removes the differences between environment files that have no effect.
 pub(crate) fn normalised(text: &str) -> String {
+    let text = with_current_markers(text);
+    text.split_inclusive('\n').filter(|line| !line.starts_with(OTHER_FLAGS)).collect()
+}
+
+fn with_current_markers(text: &str) -> String {
     text.replace("\r\n", "\n").replace(END_OF_0_1_2, END)
 }
 
 /// Returns the part of an environment file that belongs to the user, or `None` if `install` did not write the file.
 pub(crate) fn user_part(text: &str) -> Option<String> {
-    let text = normalised(text);
+    let text = with_current_markers(text);
     let (before, rest) = text.split_once(BEGIN)?;
     rest.split_once(END).map(|(_, after)| format!("{before}{after}"))
 }
@@ -92,7 +100,17 @@ pub(crate) fn with_digests(text: &str, setup: &Setup) -> String {
 
 /// Has the supervisor replace hung copies. An older one ignores the variable, whereas it would refuse a flag.
 pub(crate) fn with_hang_default(text: &str) -> String {
-    normalised(text).replacen(END, &format!("{REPLACE_HUNG_VARIABLE}=1\n{END}"), 1)
+    with_current_markers(text).replacen(END, &format!("{REPLACE_HUNG_VARIABLE}=1\n{END}"), 1)
+}
+
+/// Adds the comment that [`other_flags`] reads to the result of [`env_file`].
+pub(crate) fn with_other_flags(text: &str, json: &str) -> String {
+    text.replacen(END, &format!("{OTHER_FLAGS}{json}\n{END}"), 1)
+}
+
+/// Returns the JSON of the flags that the supervisor does not get. Releases up to 0.1.5 did not record them.
+pub(crate) fn other_flags(text: &str) -> Option<&str> {
+    text.lines().find_map(|line| line.strip_prefix(OTHER_FLAGS))
 }
 
 /// Returns `text` as a value in an environment file.

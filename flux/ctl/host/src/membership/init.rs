@@ -1,5 +1,6 @@
 //! The `init` command, which makes a host the first of a cluster.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::SystemTime;
 
@@ -15,21 +16,25 @@ use flux_tls::rustls::pki_types::pem::PemObject;
 use proto::registry::v1 as wire;
 use serde_json::{Map, json};
 
+use super::join::Join;
 use crate::backup::key;
 use crate::backup::restore::{self, Restore, RestoreFlags};
 use crate::config::files::Files;
 use crate::config::invitation::Invitation;
 use crate::config::record::{BALANCER, Cluster, ConsulApi, HostFlags, NODE, Origin, Record, SERVICES};
 use crate::config::shared::Shared;
+use crate::remote::setup::SetupFlags;
 use crate::servers::{checks, start};
 use crate::system::changes::Changes;
 
 pub(crate) const HELP: &str = "Examples:
+  registryctl init --on root@a,root@b,root@c --package flux_*.deb --acme-email ops@example.com
   registryctl init --address 10.0.0.1 --acme-email ops@example.com
   registryctl init --address 10.0.0.1 --restore host.tar.age --backup-key backup.key
 
 The command is safe to repeat. It refuses to overwrite an installation that was set up by hand.
-Afterwards, root's registryctl on this host needs no flags or variables.";
+Afterwards, root's registryctl on the hosts needs no flags or variables.
+With --on, it checks every host before it changes one, and stores a context that --context names. Repeat it to add hosts.";
 
 /// The first invitation completes a cluster of three.
 const INVITATION_USES: u32 = 2;
@@ -37,6 +42,12 @@ const INVITATION_TTL_MS: u64 = 3_600_000;
 
 #[derive(Debug, Args)]
 pub struct Init {
+    /// Set up these machines through `ssh`, instead of this one. Give destinations such as root@203.0.113.1, with commas.
+    #[arg(id = "on", long = "on", value_name = "DESTINATIONS", value_delimiter = ',')]
+    #[arg(conflicts_with_all = ["address", "restore"])]
+    _on: Vec<String>,
+    #[command(flatten)]
+    _setup: SetupFlags,
     #[command(flatten)]
     host: HostFlags,
     #[command(flatten)]
@@ -140,6 +151,60 @@ async fn set_up(
 }
 
 impl Init {
+    /// Sets the address that `init --on` has chosen.
+    pub(crate) fn take_place(&mut self, address: IpAddr) -> Result<(), CliError> {
+        let is_relative = self.acme_ca_file.as_ref().is_some_and(|path| path.is_relative());
+        if self.host.address.replace(address).is_none() && self.backup.restore.is_none() && !is_relative {
+            return Ok(());
+        }
+        Err(CliError::Usage {
+            what: "--on cannot be used with --address, --restore or a relative --acme-ca-file".to_owned(),
+            hint:
+                "give --network, restore on the host itself, or give the path that the file has on the hosts"
+                    .to_owned(),
+        })
+    }
+
+    /// Makes the checks of `init` or `join` for a host with these `roles`, and changes nothing. Returns the host's name.
+    pub(crate) fn check(&self, layout: &Layout, roles: Vec<String>) -> Result<String, CliError> {
+        if let Some(old) = Record::read(layout)? {
+            let conflict = match &old.origin {
+                _ if old.pending.is_some() => None,
+                Origin::Init { .. } => self.conflict(&old),
+                Origin::Join { .. } => self.conflict_after_join(layout, &old)?,
+            };
+            let hint =
+                format!("leave out that flag, or change the settings in {}", layout.shown(layout::ETC));
+            return conflict.map_or(Ok(old.name), |what| Err(CliError::Refused { what, hint }));
+        }
+        checks::no_installation(layout)?;
+        let address = self.host.address.map_or_else(checks::only_address, Ok)?;
+        let mut record =
+            self.host.record(layout, address, Origin::Join { invitation_id: String::new() }, None)?;
+        record.roles = roles;
+        record.consul = self.consul.map(|port| ConsulApi { port, run_checks: true });
+        checks::disk(layout, &record)?;
+        checks::ports(layout, &record, self.acme_email.is_some())?;
+        Ok(record.name)
+    }
+
+    /// Describes how the flags contradict a host that has joined.
+    fn conflict_after_join(&self, layout: &Layout, record: &Record) -> Result<Option<String>, CliError> {
+        let lacks_acme =
+            self.acme_email.is_some() && Shared::read(layout)?.is_some_and(|shared| shared.acme.is_none());
+        let lacks_consul = self.consul.is_some() && record.has(NODE) && record.consul.is_none();
+        let lacked = [(lacks_acme, "no --acme-email"), (lacks_consul, "no --consul")]
+            .into_iter()
+            .find(|(lacks, _)| *lacks);
+        let flag = self.host.conflict(record).or(lacked.map(|(_, flag)| flag.to_owned()));
+        Ok(flag.map(|flag| format!("this host has already joined, with {flag}")))
+    }
+
+    /// Returns the `join` of a host with the same flags.
+    pub(crate) fn into_join(self, invitation: String) -> Box<Join> {
+        Box::new(Join::new(invitation, self.host))
+    }
+
     /// Describes how the flags contradict `record`.
     fn conflict(&self, record: &Record) -> Option<String> {
         let Origin::Init { acme_email, acme_directory, .. } = &record.origin else {

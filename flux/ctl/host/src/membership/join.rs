@@ -39,6 +39,12 @@ pub struct Join {
     backup: RestoreFlags,
 }
 
+impl Join {
+    pub(super) fn new(invitation: String, host: HostFlags) -> Join {
+        Join { invitation: vec![Secret(invitation)], host, backup: RestoreFlags::default() }
+    }
+}
+
 /// One run of the command.
 struct Joining<'a> {
     layout: &'a Layout,

@@ -6,10 +6,10 @@ use std::ffi::OsString;
 /// The hidden command that the result has.
 pub const COMMAND: &str = "on-hosts";
 
-const COMMANDS: [&str; 4] = ["install", "uninstall", "upgrade", "hosts"];
+const COMMANDS: [&str; 7] = ["init", "install", "describe", "exec", "uninstall", "upgrade", "hosts"];
 
 /// The flags that stay on this machine. Each takes a value.
-const LOCAL_FLAGS: &str = "--on --upload --env --env-file \
+const LOCAL_FLAGS: &str = "--on --upload --env --env-file --package --network --roles \
     --endpoints --context --token --token-file --ca-file --cert-file --key-file --output -o --timeout --timeout-s --root";
 
 /// Returns the command line of [`COMMAND`] that `args` stand for, or `None` if they lack `--on` or ask for help.

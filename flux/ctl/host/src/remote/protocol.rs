@@ -3,9 +3,11 @@
 //!
 //! A host that fails writes the error to standard error, and exits with its code.
 
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use flux_session::files::dotenv::Variable;
+use proto::registry::v1 as wire;
 use serde::{Deserialize, Serialize};
 
 /// Starts each reply. A login script may print other lines.
@@ -40,8 +42,93 @@ pub(crate) enum Request {
     ProbeVrrp,
     /// Stops keepalived until the next `hosts float`.
     StopVrrp,
+    /// Installs the package that has come with the connection. With `updates_lists`, `apt-get update` runs first.
+    InstallPackage { updates_lists: bool },
+    /// A step of `init --on`. It needs no greeting.
+    Setup(SetupStep),
     /// Runs a command, and replies with its output. It comes last, and the end of the input interrupts it.
     Run { words: Vec<String>, is_json: bool, sent: Sent },
+}
+
+/// `words` are those of `init`.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum SetupStep {
+    /// The reply is a [`Survey`].
+    Look,
+    /// Fails if the machine cannot take this place, or has been set up with other flags. The reply is its name.
+    Check { words: Vec<String>, address: IpAddr, roles: Vec<String> },
+    /// Listens where the host will, until it is set up. The reply is its [`OpenPorts`].
+    Listen { address: IpAddr, roles: Vec<String> },
+    /// Connects to each target. The reply is the first that fails with the reason, or null.
+    Reach { targets: Vec<SocketAddr> },
+    /// Runs `join`, or without an invitation `init`.
+    Enter { words: Vec<String>, address: IpAddr, invitation: Option<String> },
+    /// The reply is an invitation for one host. Without roles, it has the default ones.
+    Invite { roles: Vec<String> },
+    /// Removes a host whose `join` has not finished.
+    Remove { name: String },
+    /// The reply is an [`Access`], with `token` if that is valid, and otherwise with a new token.
+    Access { token: Option<String>, name: String },
+    /// The reply is the text of the private backup key, or null.
+    BackupKey,
+}
+
+/// What a machine is before `init --on` changes it.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Survey {
+    pub addresses: Vec<OwnAddress>,
+    /// What `init` or `join` has made of it.
+    pub member: Option<Member>,
+    /// The hashes of its CA certificates.
+    pub authorities: Vec<String>,
+    /// The hosts of its cluster, if it has a node and the registry responds.
+    pub hosts: Option<Vec<wire::Host>>,
+}
+
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct OwnAddress {
+    pub address: IpAddr,
+    pub prefix_length: u8,
+    pub is_private: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Member {
+    pub name: String,
+    pub address: IpAddr,
+    pub roles: Vec<String>,
+    pub is_founder: bool,
+    /// Whether its `init` or `join` has succeeded.
+    pub is_complete: bool,
+}
+
+/// The ports at which other hosts must reach a host.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct OpenPorts {
+    pub for_hosts: Vec<u16>,
+    pub for_nodes: Vec<u16>,
+    /// One of the ports that a service may get.
+    pub for_balancers: Option<u16>,
+}
+
+/// What a context needs.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Access {
+    pub endpoints: Vec<String>,
+    pub ca_pem: String,
+    pub token: String,
+}
+
+/// The argument of `over-ssh --exec`, which leaves standard input to the command.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Execution {
+    /// The host's name and address, as in [`Request::Greet`].
+    pub name: String,
+    pub address: String,
+    pub words: Vec<String>,
 }
 
 /// What tells a host where a service's releases are.

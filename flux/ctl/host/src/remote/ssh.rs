@@ -4,6 +4,7 @@ use std::io;
 use std::process::Stdio;
 use std::time::Duration;
 
+use flux_session::ssh::{self, SSH_FAILED};
 use flux_session::{CliError, Session};
 use proto::registry::v1 as wire;
 use serde::de::DeserializeOwned;
@@ -13,28 +14,20 @@ use tokio::time::timeout;
 
 use super::protocol::{LINE_BYTES_MAX, REPLY_PREFIX, Request};
 
-/// The first three limit the wait for a host that is silent to 15 s at first, and to 45 s later. The others turn off what the
-/// user's configuration does for a login.
-const OPTIONS: [&str; 5] = [
-    "ConnectTimeout=15",
-    "ServerAliveInterval=15",
-    "ServerAliveCountMax=3",
-    "RemoteCommand=none",
-    "ClearAllForwardings=yes",
-];
+/// The command that serves the requests.
+pub(super) const SERVER: &str = "registryctl over-ssh";
 
 /// How long `ssh` may take to exit once the exchange has ended, and then to close its standard error.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(50);
 const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(500);
-
-/// The exit code of `ssh` itself.
-const SSH_FAILED: i32 = 255;
 
 /// What the host's command may do. `sudo` can tell the two apart.
 #[derive(Clone, Copy)]
 pub(super) enum Scope {
     Everything,
     Uploads,
+    /// Everything, on a machine that need not be a host yet.
+    Setup,
 }
 
 pub(super) struct Connection {
@@ -42,7 +35,8 @@ pub(super) struct Connection {
     /// The arguments with which the user can try `ssh`.
     destination: String,
     scope: Scope,
-    is_greeted: bool,
+    /// Whether the machine has shown that it understands the requests.
+    pub is_greeted: bool,
     child: Child,
     pipes: Option<Pipes>,
     errors: Split<BufReader<ChildStderr>>,
@@ -61,20 +55,29 @@ pub(super) async fn connect_all(
 ) -> Result<Vec<Connection>, CliError> {
     let mut connections = Vec::new();
     for host in hosts {
-        let mut connection = Connection::open(host, scope).await?;
-        session.console.progress(&format!("connecting to {}", connection.host));
-        session.console.end_progress();
-        connection
-            .ask::<()>(session, &Request::Greet { name: host.name.clone(), address: host.address.clone() })
-            .await?;
-        connection.is_greeted = true;
+        let command =
+            if matches!(scope, Scope::Uploads) { "registryctl over-ssh --uploads-only" } else { SERVER };
+        let mut connection =
+            Connection::open(session, label(host), &destination(session, host).await, command, scope)?;
+        connection.greet(session, host).await?;
         connections.push(connection);
     }
     Ok(connections)
 }
 
-/// Returns the host's name if the user's configuration has settings for it, and otherwise its address.
-async fn destination(host: &wire::Host) -> &str {
+/// Returns the name of `host` in messages.
+pub(super) fn label(host: &wire::Host) -> &str {
+    if host.name.is_empty() { &host.address } else { &host.name }
+}
+
+/// Returns the context's destination for the host, else its name if the user's configuration has settings for that, and
+/// otherwise its address.
+pub(super) async fn destination(session: &Session<'_>, host: &wire::Host) -> String {
+    if let (Some(tunnel), Ok(address)) = (&session.ssh, host.address.parse())
+        && let Some(stored) = tunnel.destinations().get(&address)
+    {
+        return stored.clone();
+    }
     let settings = async |name: &str| {
         let output = Command::new("ssh")
             .args(["-G", "--", name])
@@ -91,23 +94,29 @@ async fn destination(host: &wire::Host) -> &str {
     };
     let has_settings =
         !host.name.is_empty() && settings(&host.name).await != settings("unnamed.invalid").await;
-    if has_settings { &host.name } else { &host.address }
+    if has_settings { &host.name } else { &host.address }.clone()
 }
 
 impl Connection {
-    async fn open(host: &wire::Host, scope: Scope) -> Result<Connection, CliError> {
-        let (destination, mut command) = (destination(host).await, Command::new("ssh"));
-        command.args(["-T", "-C"]).args(OPTIONS.into_iter().flat_map(|option| ["-o", option]));
-        command.args(["--", destination, "registryctl", "over-ssh"]);
-        command.args(matches!(scope, Scope::Uploads).then_some("--uploads-only"));
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
-        let mut child = command.spawn().map_err(|error| {
-            CliError::Other(format!("cannot start ssh: {error}; install an OpenSSH client"))
-        })?;
+    /// Starts `remote_command` at `destination`. Messages call the machine `host`.
+    pub fn open(
+        session: &Session<'_>,
+        host: &str,
+        destination: &str,
+        remote_command: &str,
+        scope: Scope,
+    ) -> Result<Connection, CliError> {
+        session.console.progress(&format!("connecting to {host}"));
+        session.console.end_progress();
+        let mut command = ssh::command();
+        // `ssh` joins the words again.
+        command.args(["-T", "-C", "--", destination]).args(remote_command.split(' '));
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().map_err(|error| CliError::Other(ssh::not_started(&error)))?;
         let (input, output) =
             (child.stdin.take().expect("it is piped"), child.stdout.take().expect("it is piped"));
         Ok(Connection {
-            host: if host.name.is_empty() { &host.address } else { &host.name }.clone(),
+            host: host.to_owned(),
             destination: destination.to_owned(),
             scope,
             is_greeted: false,
@@ -115,6 +124,14 @@ impl Connection {
             errors: BufReader::new(child.stderr.take().expect("it is piped")).split(b'\n'),
             child,
         })
+    }
+
+    /// Fails unless the machine is `host`.
+    pub async fn greet(&mut self, session: &Session<'_>, host: &wire::Host) -> Result<(), CliError> {
+        self.ask::<()>(session, &Request::Greet { name: host.name.clone(), address: host.address.clone() })
+            .await?;
+        self.is_greeted = true;
+        Ok(())
     }
 
     pub async fn ask<T: DeserializeOwned>(
@@ -207,14 +224,24 @@ impl Connection {
                     Scope::Everything => {
                         format!("check that `ssh {destination}` works, or name the other hosts in --on")
                     }
+                    Scope::Setup => format!("check that `ssh {destination}` works, and repeat the command"),
                     Scope::Uploads => format!(
                         "check that `ssh {destination}` works, or name the other hosts in --on; a dead host is skipped after `registryctl hosts drain {host}`"
                     ),
                 },
             },
             Some(SSH_FAILED) | None => CliError::TimedOut {
-                what: format!("lost the SSH connection to {host}, which undoes what it has not finished"),
+                what: match self.scope {
+                    Scope::Setup => format!("lost the SSH connection to {host}"),
+                    _ => format!("lost the SSH connection to {host}, which undoes what it has not finished"),
+                },
                 hint: "repeat the command, which skips what is done".to_owned(),
+            },
+            Some(_) if !self.is_greeted && matches!(self.scope, Scope::Setup) => CliError::Refused {
+                what: format!("cannot use {host}; no host was changed"),
+                hint: "the user must be root, or have sudo that needs no password; without --package, the host needs this \
+                       release of flux"
+                    .to_owned(),
             },
             Some(code) if !self.is_greeted => CliError::Refused {
                 what: format!(

@@ -15,6 +15,7 @@ use nix::sys::statvfs::statvfs;
 use tokio::net::TcpSocket;
 
 use crate::config::record::{BALANCER, GRPC_PORT, NODE, PEER_PORT, REST_PORT, Record};
+use crate::remote::protocol::OwnAddress;
 use crate::system::units;
 
 /// The start of 2025. A clock before it has not been set.
@@ -22,6 +23,9 @@ const CLOCK_MS_MIN: u64 = 1_735_689_600_000;
 
 /// A node's ballast, the free space below which it rejects writes, and room for its first ones.
 const NODE_DISK_MIB_MIN: u64 = 96;
+
+/// The prefixes of the names of the bridges that container engines and hypervisors create. No other host reaches those.
+const LOCAL_BRIDGES: [&str; 5] = ["docker", "podman", "cni-podman", "virbr", "lxdbr"];
 
 /// The configuration files that the package installs.
 pub(crate) const PACKAGED: [(&str, &str); 3] = [
@@ -50,7 +54,7 @@ pub(crate) fn system(layout: &Layout) -> Result<(), CliError> {
 }
 
 /// Fails if the clock has not been set, because certificates would get wrong dates.
-pub(crate) async fn clock(session: &Session<'_>, layout: &Layout) -> Result<(), CliError> {
+pub(crate) fn clock_is_set() -> Result<(), CliError> {
     let now_ms = unix_ms(SystemTime::now());
     if now_ms < CLOCK_MS_MIN {
         let hint = "set it, for example with `timedatectl set-ntp true`".to_owned();
@@ -59,6 +63,13 @@ pub(crate) async fn clock(session: &Session<'_>, layout: &Layout) -> Result<(), 
             hint,
         });
     }
+    Ok(())
+}
+
+/// Like [`clock_is_set`], and warns of a clock that is not synchronised.
+pub(crate) async fn clock(session: &Session<'_>, layout: &Layout) -> Result<(), CliError> {
+    clock_is_set()?;
+    let now_ms = unix_ms(SystemTime::now());
     if layout.is_system
         && units::query("timedatectl", &["show", "--value", "--property=NTPSynchronized"]).await == "no"
     {
@@ -221,7 +232,19 @@ fn no_address(what: String) -> CliError {
 
 /// Returns the addresses that other hosts may be able to reach.
 fn addresses() -> Vec<IpAddr> {
+    own_addresses().iter().map(|own| own.address).collect()
+}
+
+/// Like [`addresses`], with their networks.
+pub(crate) fn own_addresses() -> Vec<OwnAddress> {
     let usable = |interface: InterfaceAddress| {
+        let name = &interface.interface_name;
+        // Docker names the bridge of a network after twelve digits of its id.
+        let is_of_docker =
+            name.strip_prefix("br-").is_some_and(|id| id.len() == 12 && hex::decode(id).is_ok());
+        if is_of_docker || LOCAL_BRIDGES.iter().any(|prefix| name.starts_with(prefix)) {
+            return None;
+        }
         let address = interface.address.filter(|_| interface.flags.contains(InterfaceFlags::IFF_UP))?;
         let v4 =
             address.as_sockaddr_in().map(|v4| v4.ip()).filter(|ip| !ip.is_link_local()).map(IpAddr::from);
@@ -230,7 +253,15 @@ fn addresses() -> Vec<IpAddr> {
             .map(|v6| v6.ip())
             .filter(|ip| !ip.is_unicast_link_local())
             .map(IpAddr::from);
-        v4.or(v6).filter(|address| !address.is_loopback())
+        let address = v4.or(v6).filter(|address| !address.is_loopback())?;
+        let mask = interface.netmask?;
+        let ones = mask.as_sockaddr_in().map(|v4| v4.ip().to_bits().count_ones());
+        let ones = ones.or_else(|| Some(mask.as_sockaddr_in6()?.ip().to_bits().count_ones()))?;
+        Some(OwnAddress {
+            address,
+            prefix_length: ones as u8,
+            is_private: flux_supervisor::is_private(address),
+        })
     };
     getifaddrs().into_iter().flatten().filter_map(usable).collect()
 }

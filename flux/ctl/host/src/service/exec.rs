@@ -24,6 +24,7 @@ use crate::system::units;
 pub(crate) const HELP: &str = "Examples:
   registryctl exec web -- ./manage.py createsuperuser
   registryctl exec web --version v2 -- bin/rails db:migrate:status
+  registryctl exec web --on host-1 -- ./manage.py shell
 
 The command gets this terminal, and its exit code is that of registryctl. `{version}` in it is replaced.";
 
@@ -41,6 +42,8 @@ pub struct Exec {
     /// The version in which to run the command [default: the one that serves on this host].
     #[arg(long)]
     version: Option<String>,
+    #[command(flatten)]
+    _on: crate::remote::On,
     /// The program and its arguments.
     #[arg(last = true, required = true, value_name = "COMMAND")]
     command: Vec<OsString>,
@@ -51,7 +54,7 @@ pub(crate) async fn run(session: &Session<'_>, layout: &Layout, flags: &Exec) ->
     if !layout.has(&service.token) || !layout.has(&service.env) {
         return Err(CliError::NotFound {
             what: format!("the service {} is not installed on this host", service.name),
-            hint: "run the command on a host that has it; `registryctl hosts` lists them".to_owned(),
+            hint: "add --on with a host that has it; `registryctl hosts` lists them".to_owned(),
         });
     }
     let environment = Box::pin(service.environment()).await?;

@@ -15,17 +15,18 @@ use flux_session::{CliError, Session};
 use flux_supervisor::{Run, UnitStatus, Variables, Words};
 use tokio::signal::unix::{SignalKind, signal};
 
+use super::definition::OtherFlags;
 use super::sandbox::{Sandbox, SandboxFlags};
 use super::unit::Files;
 use super::{Service, hints, interruptible, volumes};
 use crate::config::record::{Record, is_name};
-use crate::config::service_files::{env_file, follows, with_digests, with_hang_default};
+use crate::config::service_files::{env_file, follows, with_digests, with_hang_default, with_other_flags};
 use crate::remote::On;
 use crate::remote::protocol::{Inspection, Sent, VARIABLES_SOURCE};
 use crate::remote::releases::Releases;
 use crate::servers::internal;
 use crate::service::routes::{self, Routes};
-use crate::service::run_flags::RunFlags;
+use crate::service::run_flags::{RunFlags, words_of};
 use crate::system::changes::Changes;
 
 pub(crate) const HELP: &str = "Examples:
@@ -39,7 +40,8 @@ The command creates a token and a systemd unit for the service. The unit starts 
 It adds --port auto unless you give a port, and --follow if you give --version.
 The program gets its port in the variable PORT, and $PORT in an argument is replaced by it.
 The variables of --env and --env-file are copied, and stay until --unset-env deletes them or their file no longer has them.
-Repeat the command to change the service. The old copy serves until the new one is ready.";
+Repeat the command to change the service. The old copy serves until the new one is ready.
+--dry-run shows what would change, and `registryctl describe` prints the command of an installed service.";
 
 /// The longest name without `--image`. systemd adds 73 bytes to name the unit's private `/tmp`.
 const SANDBOXED_NAME_BYTES_MAX: usize = 182;
@@ -69,6 +71,9 @@ pub struct Install {
     /// Allow --route on a host name that belongs to another service. It works only on a host that has a node.
     #[arg(long, requires = "route")]
     share_host: bool,
+    /// Print what would change, and what would stay although the command lacks it. Nothing is changed or uploaded.
+    #[arg(long)]
+    dry_run: bool,
     #[command(flatten)]
     _on: On,
     /// With --on, give the current and the previous release to the hosts that lack them. The first release comes from this
@@ -188,6 +193,10 @@ pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout, given: &Inst
     let (wanted, mut changes) = (flags.check()?.routes.parse(service.name)?, Changes::new(layout));
     interruptible(session, changes.lock(session)).await?;
     let files = interruptible(session, Box::pin(service.files(session, given, flags))).await?;
+    if given.dry_run {
+        return Box::pin(service.dry_run(session, &files, &wanted)).await;
+    }
+    files.variable_changes.log(session);
     // A closed terminal must not leave files that were never tried.
     let _hangups = layout.is_system.then(|| signal(SignalKind::hangup()));
     let mut kept_token = None;
@@ -235,7 +244,7 @@ impl Service<'_> {
     ) -> Result<Files<'a>, CliError> {
         let (run, has_image, layout) = (Box::new(flags.check()?), flags.has("image"), self.layout);
         let own_lines = self.own_lines()?;
-        let (all, variables) =
+        let (all, variables, variable_changes) =
             self.next_variables(session, given.variables(&run).await?, &given.unset_env)?;
         self.check_variables(session, &flags, &all)?;
         Box::pin(flux_supervisor::preview(session, &run, &all, &layout.endpoints()?)).await?;
@@ -259,14 +268,26 @@ impl Service<'_> {
             flags: digests::digest(&key, "flags", words.iter().map(String::as_str)),
             key,
         });
+        let grants = given.grant.iter().map(|grant| ("grant".to_owned(), Some(grant.clone())));
+        let mut other =
+            OtherFlags { flags: given.sandbox.pairs().into_iter().chain(grants).collect(), engine_words: 0 };
         if has_image {
             let added = sandbox.engine_flags(&Words::of(&run, &run.instance.version)?)?;
+            other.engine_words = added.len();
             flags.command = [added, flags.command].concat();
         }
         Box::pin(self.require_data(session, &flags)).await?;
         flags.take_variables_from(variables.as_ref().map(|_| layout.shown(&self.variables)));
         let copy = variables.as_deref().unwrap_or_default();
-        let env = env_file(&flags.command, !has_image, &flags.options(), &own_lines, copy);
+        let env_with = |options: &[String]| env_file(&flags.command, !has_image, options, &own_lines, copy);
+        let (mut env, old) = (env_with(&flags.options()), layout.read(&self.env)?.unwrap_or_default());
+        // A flag that was added by default has another place when it is given, which must not count as a change.
+        if RunFlags::of_file(self.name, &old) == RunFlags::of_file(self.name, &env) {
+            env = env_with(&words_of(&old, "OPTIONS"));
+        }
+        if !other.flags.is_empty() {
+            env = with_other_flags(&env, &serde_json::to_string(&other).expect("the flags are valid JSON"));
+        }
         let env = setup.map(|setup| with_digests(&env, &setup)).unwrap_or(env);
         Ok(Files {
             shares_host: given.share_host,
@@ -276,6 +297,7 @@ impl Service<'_> {
             host: self.host_for(&run.instance).await,
             flags,
             variables,
+            variable_changes,
             sandbox,
         })
     }
@@ -328,9 +350,14 @@ impl Service<'_> {
             self.end_placement(session, &host).await?;
         }
         (*kept_token, changes.are_kept) = (None, true);
+        if self.seed()?.is_none() {
+            Box::pin(routes.mention_others(session)).await;
+        }
         if self.layout.is_system {
             routes.add(session).await?;
-            self.compare_version(session, flags).await;
+            if let Some(current) = self.other_version(session, flags).await {
+                session.log(&format!("{} runs {current}, the version of its last deploy", self.name));
+            }
             self.mention_pause(session).await;
             Box::pin(self.mention_drain(session)).await;
             Box::pin(self.mention_volumes(session)).await;
@@ -412,14 +439,12 @@ impl Service<'_> {
         }
     }
 
-    /// Says so if the service runs another version than that of `--version`.
-    async fn compare_version(&self, session: &Session<'_>, flags: &RunFlags) {
-        let Some(given) = flags.values("version").last().filter(|_| flags.has("follow")) else { return };
-        let list = Box::pin(session.client.deploys(Some(self.name))).await.map(|answer| answer.value);
-        for current in list.iter().flatten().map(|one| one.current_version.as_str()) {
-            if !["", given].contains(&current) {
-                session.log(&format!("{} runs {current}, the version of its last deploy", self.name));
-            }
-        }
+    /// Returns the service's version if it is another than that of `--version`.
+    pub(super) async fn other_version(&self, session: &Session<'_>, flags: &RunFlags) -> Option<String> {
+        let given = flags.values("version").last().filter(|_| flags.has("follow"))?;
+        let list = Box::pin(session.client.deploys(Some(self.name))).await.ok()?.value;
+        list.into_iter()
+            .map(|one| one.current_version)
+            .find(|current| !["", given].contains(&current.as_str()))
     }
 }

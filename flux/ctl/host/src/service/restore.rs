@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::SystemTime;
 
-use flux_client::ErrorKind;
 use flux_session::host::layout::{self, Layout, failed};
 use flux_session::host::secret;
 use flux_session::{CliError, Session};
@@ -54,7 +53,7 @@ pub(crate) async fn installed(
         };
         let grants = match &outage {
             Some(why) => Err(why.clone()),
-            None => Box::pin(further_grants(session, &service)).await.map_err(|error| {
+            None => Box::pin(service.further_grants(session)).await.map_err(|error| {
                 let is_outage = matches!(error, CliError::TimedOut { .. });
                 let why = error.explain(&[]).1;
                 outage = is_outage.then(|| why.clone());
@@ -75,19 +74,6 @@ pub(crate) async fn installed(
         });
     }
     Ok(all)
-}
-
-/// Returns the grants that a service has from `--grant`.
-async fn further_grants(session: &Session<'_>, service: &Service<'_>) -> Result<Vec<String>, CliError> {
-    let token = service.layout.read(&service.token)?.unwrap_or_default();
-    let client = service.layout.client(session, token.trim())?;
-    let mut grants = match Box::pin(client.whoami()).await {
-        Ok(answer) => answer.value.grants,
-        Err(error) if error.kind() == ErrorKind::Unauthenticated => Vec::new(),
-        Err(error) => return Err(failed("cannot ask the registry", &error)),
-    };
-    grants.retain(|grant| !grant.starts_with("register:") && !grant.starts_with("route"));
-    Ok(grants)
 }
 
 /// Gives a service whose files are in place its token, user and paths, and starts it. It can be repeated.

@@ -16,6 +16,9 @@ const CERTIFICATE_WAIT: Duration = Duration::from_secs(20);
 const SHARE_HINT: &str = "use another host name, or add --share-host on a host that has a node, or first store the route with \
                           `registryctl service set SERVICE --add --share-host --route HOST/PATH`";
 
+/// Follows the name of a route that stays although a command lacks it.
+pub(super) const REMOVAL: &str = "until `registryctl service set` with --route replaces the service's routes";
+
 /// The routes in a service's flags, and a client with that service's token.
 pub(super) struct Routes<'a> {
     pub(super) client: Client,
@@ -35,7 +38,48 @@ pub(super) fn hosts(routes: &[StoredRoute]) -> Vec<String> {
     hosts
 }
 
+/// Returns the routes that the registry has for `service`.
+pub(super) async fn stored(client: &Client, service: &str) -> Result<Vec<StoredRoute>, CliError> {
+    let list = Box::pin(client.routes(Some(service))).await;
+    let list = list.map_err(|error| failed("cannot list the routes", &error))?.value.routes;
+    Ok(list.iter().filter_map(|one| StoredRoute::from_json(service, &one.definition).ok()).collect())
+}
+
+/// Iterates over the names of those `routes` that `others` lack.
+pub(super) fn missing_from<'a>(
+    others: &'a [StoredRoute],
+    routes: &'a [StoredRoute],
+) -> impl Iterator<Item = &'a str> {
+    routes.iter().filter(|route| others.iter().all(|other| other.id() != route.id())).map(StoredRoute::name)
+}
+
+/// Fails if a `stored` route lacks an option of the `wanted` one.
+pub(super) fn require_same_options(
+    service: &str,
+    stored: &[StoredRoute],
+    wanted: &[StoredRoute],
+) -> Result<(), CliError> {
+    for old in stored {
+        let new = wanted.iter().find(|new| new.id() == old.id());
+        if let Some(command) = new.and_then(|new| command_for_options(service, old, new)) {
+            return Err(CliError::Refused {
+                what: format!("the route {} exists with other options: {}", old.name(), old.action()),
+                hint: format!("`install` only adds routes; first change it with `{command}`"),
+            });
+        }
+    }
+    Ok(())
+}
+
 impl Routes<'_> {
+    /// Names the service's other routes.
+    pub(super) async fn mention_others(&self, session: &Session<'_>) {
+        for route in missing_from(self.wanted, &stored(&self.client, self.service).await.unwrap_or_default())
+        {
+            session.log(&format!("keeping the route {route}, {REMOVAL}"));
+        }
+    }
+
     /// Fails if the registry would refuse the routes, or would keep one that lacks an option of the flags.
     pub(super) async fn check(&self, session: &Session<'_>) -> Result<(), CliError> {
         let Some(mut result) = self.send(self.change().dry_run()).await? else { return Ok(()) };
@@ -50,19 +94,7 @@ impl Routes<'_> {
         if self.wanted.iter().all(|route| route.options_beyond(None).is_empty()) {
             return Ok(());
         }
-        let list = Box::pin(self.client.routes(Some(self.service))).await;
-        let list = list.map_err(|error| failed("cannot list the routes", &error))?.value.routes;
-        let stored = list.iter().filter_map(|one| StoredRoute::from_json(self.service, &one.definition).ok());
-        for old in stored {
-            let new = self.wanted.iter().find(|new| new.id() == old.id());
-            if let Some(command) = new.and_then(|new| command_for_options(self.service, &old, new)) {
-                return Err(CliError::Refused {
-                    what: format!("the route {} exists with other options: {}", old.name(), old.action()),
-                    hint: format!("`install` only adds routes; first change it with `{command}`"),
-                });
-            }
-        }
-        Ok(())
+        require_same_options(self.service, &stored(&self.client, self.service).await?, self.wanted)
     }
 
     /// Stores the routes although their hosts belong to other services, which takes the root token of a node.

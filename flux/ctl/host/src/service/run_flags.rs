@@ -9,7 +9,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use flux_session::CliError;
 use flux_supervisor::{Run, parse_run};
 
-use crate::system::unit_syntax::words;
+use crate::system::unit_syntax::{assignments, words};
 
 /// The flags that name a path. The unit has another working directory.
 const PATHS: [&str; 3] = ["directory", "state-dir", "version-file"];
@@ -31,11 +31,13 @@ const RESTART_HELP: &str = "Whether the supervisor starts the program again afte
 const PORT_HELP: &str = "The port that the program listens on, `auto` to pick a free one for each copy, or `none` for a \
     worker [default: that of --url, otherwise auto]";
 
-#[derive(Clone, Debug, Default)]
+/// A flag without its dashes, and its value if it takes one.
+pub(super) type Flag = (String, Option<String>);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RunFlags {
     pub(super) service: String,
-    /// Each flag without its dashes, and its value if it takes one.
-    flags: Vec<(String, Option<String>)>,
+    flags: Vec<Flag>,
     pub(super) command: Vec<String>,
 }
 
@@ -83,6 +85,37 @@ impl FromArgMatches for RunFlags {
 }
 
 impl RunFlags {
+    /// Reads the flags in the text of `NAME.env`. They get the order that a command line gets.
+    pub(super) fn of_file(service: &str, text: &str) -> Option<RunFlags> {
+        let arguments = [
+            vec![service.to_owned()],
+            words_of(text, "OPTIONS"),
+            vec!["--".to_owned()],
+            words_of(text, "COMMAND"),
+        ];
+        let command = RunFlags::augment_args(Command::new("install").no_binary_name(true));
+        RunFlags::from_arg_matches(&command.try_get_matches_from(arguments.concat()).ok()?).ok()
+    }
+
+    /// Returns each flag with its value.
+    pub(super) fn pairs(&self) -> impl Iterator<Item = &Flag> {
+        self.flags.iter()
+    }
+
+    /// Removes the flags that [`RunFlags::completed`] adds again.
+    pub(super) fn remove_defaults(&mut self) {
+        self.flags.retain(|(flag, value)| flag != "port" || value.as_deref() != Some("auto"));
+        let mut shorter = self.clone();
+        shorter.unset("follow");
+        if shorter.completed(false).is_ok_and(|completed| completed.has("follow")) {
+            *self = shorter;
+        }
+    }
+
+    pub(super) fn unset(&mut self, flag: &str) {
+        self.flags.retain(|(own, _)| own != flag);
+    }
+
     pub(super) fn has(&self, flag: &str) -> bool {
         self.flags.iter().any(|(own, _)| own == flag)
     }
@@ -134,12 +167,7 @@ impl RunFlags {
 
     /// Returns the flags as a command line.
     pub(super) fn options(&self) -> Vec<String> {
-        let words = |(flag, value): &(String, Option<String>)| match value {
-            None => vec![format!("--{flag}")],
-            Some(value) if value.is_empty() || value.starts_with('-') => vec![format!("--{flag}={value}")],
-            Some(value) => vec![format!("--{flag}"), value.clone()],
-        };
-        self.flags.iter().flat_map(words).collect()
+        self.flags.iter().flat_map(flag_words).collect()
     }
 
     /// Returns the words that all hosts of the service should have in common.
@@ -194,6 +222,7 @@ impl RunFlags {
             "share-volumes",
             "abandon-volume",
             "replace-hung",
+            "standby",
         ]
         .iter()
         .any(|flag| self.has(flag))
@@ -204,6 +233,24 @@ impl RunFlags {
         self.flags.iter().any(|(flag, _)| !FLAGS_OF_0_1_2.split(' ').any(|old| old == flag))
             || self.values("port").any(|port| port.eq_ignore_ascii_case("none"))
     }
+}
+
+/// Returns a flag as a command line has it.
+pub(super) fn flag_words((flag, value): &Flag) -> Vec<String> {
+    match value {
+        None => vec![format!("--{flag}")],
+        Some(value) if value.is_empty() || value.starts_with('-') => vec![format!("--{flag}={value}")],
+        Some(value) => vec![format!("--{flag}"), value.clone()],
+    }
+}
+
+/// Returns the words of a variable in the text of `NAME.env`.
+pub(super) fn words_of(text: &str, variable: &str) -> Vec<String> {
+    assignments(text)
+        .iter()
+        .rfind(|found| found.name == variable)
+        .map(|found| words(&found.value))
+        .unwrap_or_default()
 }
 
 /// Returns the flags of a unit that has these `variables`.

@@ -10,6 +10,7 @@ use nix::unistd::{Group, User};
 
 use super::account::find_user;
 use super::acl::Subject;
+use super::run_flags::Flag;
 use super::writable::Writable;
 use crate::config::service_files::IMAGE_DROP_IN;
 
@@ -54,6 +55,21 @@ impl SandboxFlags {
     pub fn common_words(&self) -> Vec<String> {
         let writable = self.writable.iter().map(|path| format!("--writable={}", path.display()));
         self.user.iter().map(|name| format!("--user={name}")).chain(writable).collect()
+    }
+
+    /// Returns the flags as they were given.
+    pub fn pairs(&self) -> Vec<Flag> {
+        let user = self.user.iter().map(|name| ("user", name.clone()));
+        let writable = self.writable.iter().map(|path| {
+            (
+                "writable",
+                if path.is_absolute() { path.clone() } else { std::path::absolute(path).unwrap_or_default() }
+                    .display()
+                    .to_string(),
+            )
+        });
+        let memory = self.memory.map(|bytes| ("memory", memory_text(bytes)));
+        user.chain(writable).chain(memory).map(|(flag, value)| (flag.to_owned(), Some(value))).collect()
     }
 
     pub fn relative_path(&self) -> Option<&str> {
@@ -182,6 +198,22 @@ impl<'a> Sandbox<'a> {
                 .for_each(|text| session.log(&format!("warning: {text}")));
         }
         Ok(())
+    }
+}
+
+/// Returns the flags that the text of the drop-ins stands for.
+pub(super) fn flags_in(drop_ins: &str) -> Vec<Flag> {
+    let value = |key: &str| drop_ins.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix('='));
+    // Only the service's own user has that setting.
+    let user = value("User").filter(|_| value("RemoveIPC").is_none()).map(str::to_owned);
+    let writable = Writable::all_in(drop_ins).into_iter().map(PathBuf::from).collect();
+    SandboxFlags { user, writable, memory: value("MemoryMax").and_then(|bytes| bytes.parse().ok()) }.pairs()
+}
+
+fn memory_text(bytes: u64) -> String {
+    match [(30, "GiB"), (20, "MiB")].into_iter().find(|(bits, _)| bytes.trailing_zeros() >= *bits) {
+        Some((bits, unit)) => format!("{}{unit}", bytes >> bits),
+        None => bytes.to_string(),
     }
 }
 

@@ -19,6 +19,19 @@ impl Service<'_> {
         Some(text.trim().to_owned())
     }
 
+    /// Returns the grants that the service's token has from `--grant` and `--tcp-port`.
+    pub(super) async fn further_grants(&self, session: &Session<'_>) -> Result<Vec<String>, CliError> {
+        let token = self.layout.read(&self.token)?.unwrap_or_default();
+        let client = self.layout.client(session, token.trim())?;
+        let mut grants = match Box::pin(client.whoami()).await {
+            Ok(answer) => answer.value.grants,
+            Err(error) if error.kind() == ErrorKind::Unauthenticated => Vec::new(),
+            Err(error) => return Err(failed("cannot ask the registry", &error)),
+        };
+        grants.retain(|grant| !grant.starts_with("register:") && !grant.starts_with("route"));
+        Ok(grants)
+    }
+
     /// Returns whether the registry accepts `token`, and `grants` are all that it has from `--grant`.
     pub(super) async fn is_current(
         &self,

@@ -10,6 +10,7 @@ use flux_supervisor::{UnitStatus, ignore_lost_balancers};
 use super::account::{Supervisor, find_user};
 use super::hold::Notice;
 use super::sandbox::{DROP_INS, MEMORY_DROP_IN, SANDBOX_DROP_IN, Sandbox};
+use super::variables::VariableChanges;
 use super::{Service, hints, interruptible};
 use crate::config::service_files::{follows, normalised};
 use crate::servers::running::{self, State};
@@ -27,6 +28,7 @@ pub(super) struct Files<'a> {
     pub env: String,
     /// The text of the copy of the variables.
     pub variables: Option<String>,
+    pub variable_changes: VariableChanges,
     pub sandbox: Sandbox<'a>,
     /// The name under which the supervisor will report.
     pub host: Option<String>,
@@ -208,7 +210,7 @@ impl Service<'_> {
     }
 
     /// Returns what applies `files` to the running unit, or `None` if it has them.
-    fn verb_for(
+    pub(super) fn verb_for(
         &self,
         files: &Files<'_>,
         supervisor: Option<&Supervisor>,

@@ -14,6 +14,31 @@ use crate::system::unit_syntax::{assignments, is_variable};
 
 const HEADER: &str = "# The variables of `registryctl install --env` and `--env-file`. Each deploy, restart and reload reads them.\n";
 
+/// The names of the variables that a command affects, and of those that stay although it lacks them.
+#[derive(Default)]
+pub(super) struct VariableChanges {
+    pub added: Vec<String>,
+    pub changed: Vec<String>,
+    pub deleted: Vec<String>,
+    pub kept: Vec<String>,
+    /// Whether the command has a flag for variables.
+    are_given: bool,
+}
+
+impl VariableChanges {
+    pub fn log(&self, session: &Session<'_>) {
+        for (names, what) in [
+            (&self.changed, "changing variables"),
+            (&self.deleted, "deleting variables"),
+            (&self.kept, "keeping earlier variables, which --unset-env deletes"),
+        ] {
+            if self.are_given && !names.is_empty() {
+                session.log(&format!("{what}: {}", names.join(", ")));
+            }
+        }
+    }
+}
+
 impl Service<'_> {
     /// Returns the variables after this command, and the text of the copy if there is to be one. A variable is deleted
     /// only if `unset` names it, or if the file that it came from is given again without it.
@@ -22,23 +47,23 @@ impl Service<'_> {
         session: &Session<'_>,
         given: Variables,
         unset: &[String],
-    ) -> Result<(Variables, Option<String>), CliError> {
-        let path = self.layout.path(&self.variables);
-        let stored = match dotenv::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
-            read => read.map_err(|error| CliError::Usage {
-                what: format!("cannot use {}: {error}", path.display()),
-                hint: "correct or delete that file".to_owned(),
-            })?,
-        };
-        let mut all = Variables::default();
-        all.extend(stored);
+    ) -> Result<(Variables, Option<String>, VariableChanges), CliError> {
+        let (path, all) = (self.layout.path(&self.variables), self.stored_variables()?);
+        let mut changes = VariableChanges::default();
         if given.by_name.is_empty() && given.sources.is_empty() && unset.is_empty() {
-            return Ok((all, self.layout.read(&self.variables)?));
+            changes.kept = all.by_name.keys().cloned().collect();
+            return Ok((all, self.layout.read(&self.variables)?, changes));
         }
-        let is_changed =
-            |old: &&Variable| given.by_name.get(&old.name).is_some_and(|new| new.value != old.value);
-        let changed = Vec::from_iter(all.by_name.values().filter(is_changed).cloned());
+        for new in given.by_name.values().filter(|new| !unset.contains(&new.name)) {
+            match all.by_name.get(&new.name) {
+                None => changes.added.push(new.name.clone()),
+                Some(old) if old.value != new.value => changes.changed.push(new.name.clone()),
+                Some(_) => {}
+            }
+        }
+        let is_overruled =
+            |name: &&String| given.by_name.contains_key(*name) && all.by_name.contains_key(*name);
+        changes.deleted = unset.iter().filter(is_overruled).cloned().collect();
         let is_deleted = |it: &Variable| unset.contains(&it.name) || given.sources.contains(&it.comment);
         let (deleted, kept): (Vec<_>, Vec<_>) = all
             .by_name
@@ -61,18 +86,9 @@ impl Service<'_> {
                 });
             }
         }
-        for (some, what) in [
-            (&changed, "changing variables"),
-            (&deleted, "deleting variables"),
-            (&kept, "keeping earlier variables, which --unset-env deletes"),
-        ] {
-            if !some.is_empty() {
-                session.log(&format!(
-                    "{what}: {}",
-                    some.iter().map(|it| it.name.as_str()).collect::<Vec<_>>().join(", ")
-                ));
-            }
-        }
+        changes.deleted.extend(deleted.iter().map(|variable| variable.name.clone()));
+        changes.kept = kept.iter().map(|variable| variable.name.clone()).collect();
+        changes.are_given = true;
         let mut all = given;
         for name in unset {
             if all.by_name.remove(name).is_none() && deleted.iter().all(|it| it.name != *name) {
@@ -84,7 +100,21 @@ impl Service<'_> {
         }
         all.extend(kept);
         let text = all.by_name.values().fold(HEADER.to_owned(), |text, variable| text + &variable.line());
-        Ok((all, Some(text)))
+        Ok((all, Some(text), changes))
+    }
+
+    pub(super) fn stored_variables(&self) -> Result<Variables, CliError> {
+        let path = self.layout.path(&self.variables);
+        let stored = match dotenv::read(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            read => read.map_err(|error| CliError::Usage {
+                what: format!("cannot use {}: {error}", path.display()),
+                hint: "correct or delete that file".to_owned(),
+            })?,
+        };
+        let mut all = Variables::default();
+        all.extend(stored);
+        Ok(all)
     }
 
     /// Returns the file that the supervisor has while edited variables have not served.

@@ -9,8 +9,7 @@ use flux_client::Member;
 use futures_util::future::LocalBoxFuture;
 use tokio::time::timeout;
 
-use super::store::Store;
-use super::target::is_same;
+use super::store::{Store, is_same};
 use crate::Session;
 use crate::files::user_files::write_file;
 
@@ -27,7 +26,7 @@ pub fn refresh<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Option<()>> {
         let (store, directory) = (Store::find().ok()?, session.credentials.ca_file.as_deref()?.parent()?);
         let name = directory.file_name()?.to_str().filter(|name| store.directory(name) == directory)?;
         let answer = timeout(TIMEOUT, session.client.members()).await.ok()?.ok()?;
-        let stored = store.read(name).ok()?.0;
+        let stored = store.read(name).ok()?.endpoints;
         if stored == session.endpoints && answer.age <= AGE_MAX {
             update(directory, &stored, &answer.value).ok()?;
         }

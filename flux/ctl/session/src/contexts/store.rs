@@ -1,7 +1,7 @@
 //! The files of the contexts.
 //!
-//! A context is a directory with the files `endpoints`, `members`, `token`, `ca.pem`, `cert.pem` and `key.pem`. All but the first are
-//! optional. The file `current` beside the contexts names the one in use.
+//! A context is a directory with the files `endpoints`, `members`, `ssh`, `token`, `ca.pem`, `cert.pem` and `key.pem`. All but the
+//! first are optional. The file `current` beside the contexts names the one in use.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -12,7 +12,34 @@ use flux_client::internal::{Sources, TokenSource};
 
 use crate::CliError;
 use crate::files::user_files::{self, write_file};
+use crate::flags::credentials::have_same_ca;
 use crate::flags::values::is_name;
+use crate::ssh::{self, Destinations};
+
+/// The name of the first context that is given none.
+pub(super) const DEFAULT_NAME: &str = "default";
+
+/// What a context has.
+pub struct Context {
+    /// Its name.
+    pub name: String,
+    /// The URLs of the nodes.
+    pub endpoints: Vec<String>,
+    /// The token and the TLS files.
+    pub credentials: Sources,
+    /// It is empty unless `init --on` or `login --ssh` has made the context.
+    pub destinations: Destinations,
+}
+
+impl Context {
+    /// The CAs decide, because clusters on different private networks may have the same addresses.
+    pub(super) fn has_cluster_of(&self, other: &Context) -> bool {
+        match (&self.credentials.ca_file, &other.credentials.ca_file) {
+            (Some(own), Some(theirs)) if theirs.is_file() => have_same_ca(own, theirs),
+            _ => self.endpoints.iter().any(|own| other.endpoints.iter().any(|url| is_same(own, url))),
+        }
+    }
+}
 
 /// The user's directory of contexts.
 pub(super) struct Store(pub(super) PathBuf);
@@ -33,7 +60,23 @@ impl Store {
         name(flux_input::file::text_lossy(&fs::read(self.0.join("current")).ok()?).trim()).ok()
     }
 
-    pub(super) fn read(&self, name: &str) -> Result<(Vec<String>, Sources), CliError> {
+    /// Returns the contexts that can be read, in the order of their names.
+    pub(super) fn all(&self) -> Vec<Context> {
+        let entries = fs::read_dir(self.0.join("contexts")).into_iter().flatten().flatten();
+        let mut all = Vec::from_iter(entries.filter_map(|entry| self.read(entry.file_name().to_str()?).ok()));
+        all.sort_by(|one, other| one.name.cmp(&other.name));
+        all
+    }
+
+    /// Returns the first of `default`, `default-2` and so on that no context has.
+    pub(super) fn free_name(&self) -> String {
+        let mut names = [DEFAULT_NAME.to_owned()]
+            .into_iter()
+            .chain((2..).map(|number| format!("{DEFAULT_NAME}-{number}")));
+        names.find(|name| !self.directory(name).join("endpoints").exists()).expect("the names do not end")
+    }
+
+    pub(super) fn read(&self, name: &str) -> Result<Context, CliError> {
         let directory = self.directory(name);
         let text = match fs::read(directory.join("endpoints")) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(no_context(name)),
@@ -50,14 +93,41 @@ impl Store {
         }
         let file = |name: &str| Some(directory.join(name)).filter(|path| path.exists());
         let certificate = file("cert.pem").zip(file("key.pem"));
-        Ok((
+        let token = file("token").map(TokenSource::File);
+        Ok(Context {
+            name: name.to_owned(),
             endpoints,
-            Sources { token: file("token").map(TokenSource::File), ca_file: file("ca.pem"), certificate },
-        ))
+            credentials: Sources { token, ca_file: file("ca.pem"), certificate, tunnel: None },
+            destinations: file("ssh")
+                .map(|path| self.read_destinations(&path))
+                .transpose()?
+                .unwrap_or_default(),
+        })
+    }
+
+    fn read_destinations(&self, path: &Path) -> Result<Destinations, CliError> {
+        let text = flux_input::file::text_lossy(&fs::read(path).map_err(|error| self.failed(&error))?);
+        let mut destinations = Destinations::new();
+        for (line, number) in text.lines().zip(1..) {
+            let words = Vec::from_iter(line.split('#').next().unwrap_or_default().split_whitespace());
+            let entry = match words[..] {
+                [] => continue,
+                [address, destination] => address.parse().ok().zip(ssh::destination(destination).ok()),
+                _ => None,
+            };
+            let (address, destination) = entry.ok_or_else(|| CliError::Usage {
+                what: format!("{}, line {number}, is invalid", path.display()),
+                hint: "write a host's address and its SSH destination, as in `10.0.0.1 root@203.0.113.1`"
+                    .to_owned(),
+            })?;
+            destinations.insert(address, destination);
+        }
+        Ok(destinations)
     }
 
     /// Stores copies of the credentials, and makes the context the current one.
-    pub(super) fn write(&self, name: &str, endpoints: &[String], sources: &Sources) -> Result<(), CliError> {
+    pub(super) fn write(&self, context: &Context) -> Result<(), CliError> {
+        let Context { name, endpoints, credentials: sources, destinations } = context;
         let copy = |path: &Path| {
             let bytes = flux_input::file::read(path, 4, flux_input::file::Streams::Allow);
             bytes.map_err(|error| {
@@ -74,9 +144,12 @@ impl Store {
             [&sources.ca_file, &cert, &key].map(|path| path.as_deref().map(copy).transpose());
         // The endpoints go first and return last, so that an interruption cannot pair them with another cluster's token.
         let endpoints = Some(format!("{}\n", endpoints.join("\n")).into_bytes());
+        let ssh: String =
+            destinations.iter().map(|(address, destination)| format!("{address} {destination}\n")).collect();
         let files = [
             ("endpoints", None),
             ("members", None),
+            ("ssh", (!ssh.is_empty()).then(|| ssh.into_bytes())),
             ("token", token),
             ("ca.pem", ca?),
             ("cert.pem", cert?),
@@ -108,6 +181,10 @@ impl Store {
     pub(super) fn failed(&self, error: &io::Error) -> CliError {
         CliError::Other(format!("cannot use the contexts in {}: {error}", self.0.display()))
     }
+}
+
+pub(super) fn is_same(one: &str, other: &str) -> bool {
+    one.trim().trim_end_matches('/').eq_ignore_ascii_case(other.trim().trim_end_matches('/'))
 }
 
 pub(super) fn no_context(name: &str) -> CliError {

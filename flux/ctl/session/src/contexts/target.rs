@@ -7,11 +7,12 @@ use std::path::PathBuf;
 
 use flux_client::internal::{self, Sources};
 
-use super::store::{Store, name};
+use super::store::{Context, Store, is_same, name};
 use crate::CliError;
 use crate::flags::credentials::{CredentialFlags, IDENTITY_VARIABLES, have_same_ca};
 use crate::flags::global::{CONTEXT, Place};
 use crate::host::layout::Layout;
+use crate::ssh::Destinations;
 
 const ENDPOINTS: &str = "REGISTRY_ENDPOINTS";
 const CA_FILE: &str = "REGISTRY_CA_FILE";
@@ -23,6 +24,10 @@ pub struct Target {
     pub endpoints: Vec<String>,
     /// The token and the TLS files.
     pub credentials: Sources,
+    /// The name of the context that has chosen the cluster.
+    pub context: Option<String>,
+    /// That context's way to the hosts.
+    pub destinations: Destinations,
 }
 
 /// What the user has given.
@@ -148,6 +153,15 @@ impl Choice<'_> {
         Ok(target)
     }
 
+    /// Returns the credentials of `login --ssh`, which asks the hosts for the endpoints and the CA.
+    pub(super) fn for_login_over_ssh(&mut self) -> Result<Target, CliError> {
+        if let Some(flag) = ["--endpoints", "--ca-file"].into_iter().find(|flag| self.has(flag)) {
+            let hint = "remove it, because the hosts give the endpoints and the CA".to_owned();
+            return Err(CliError::Usage { what: format!("--ssh cannot be used with {flag}"), hint });
+        }
+        Ok(Target { endpoints: Vec::new(), ..self.given(false)? })
+    }
+
     /// Checks the flags of a command that acts as this host, which must not seem to act on another cluster.
     pub fn as_host(&mut self) -> Result<Target, CliError> {
         // The command itself reports what is wrong with the host's files.
@@ -181,6 +195,12 @@ impl Choice<'_> {
         Ok(Target::default())
     }
 
+    /// Checks the flags of `init --on`.
+    pub fn for_setup(&mut self) -> Target {
+        self.warn_about_flags(&["--context"], "takes the cluster from its hosts");
+        Target::default()
+    }
+
     /// Checks the flags of a command that calls no registry, and reads only those in `used`.
     pub fn without_cluster(&mut self, used: &[&str]) -> Target {
         self.warn_about_flags(used, "calls no registry");
@@ -188,7 +208,7 @@ impl Choice<'_> {
     }
 
     /// Returns the context that the argument of `login` or `logout` names, or else the flag or the variable.
-    pub(super) fn context_name(&self, argument: Option<String>) -> Result<Option<String>, CliError> {
+    pub fn context_name(&self, argument: Option<String>) -> Result<Option<String>, CliError> {
         match (argument, self.context()?) {
             (Some(one), Some(other)) if one != other && self.has("--context") => Err(CliError::Usage {
                 what: format!("both the name {one} and --context {other} are given"),
@@ -214,10 +234,9 @@ impl Choice<'_> {
 
     /// Completes the flags with the variables, unless `--endpoints` would take a token out of their cluster's TLS.
     fn given(&mut self, has_ca_hash: bool) -> Result<Target, CliError> {
-        let mut given =
-            Target { endpoints: self.endpoints.to_vec(), credentials: self.credentials.sources()? };
+        let mut given = Target::new(self.endpoints.to_vec(), self.credentials.sources()?);
         let credentials = Sources { ca_file: variable(CA_FILE).map(PathBuf::from), ..Sources::default() };
-        let exported = Target { endpoints: exported_endpoints(), credentials };
+        let exported = Target::new(exported_endpoints(), credentials);
         if exported.endpoints.iter().any(|url| exported.uses_tls(url))
             && !exported.lists_all(&given.endpoints)
         {
@@ -238,7 +257,7 @@ impl Choice<'_> {
             self.warnings.push(format!("{flag} overrides {ignored}, which may belong to another cluster"));
         }
         let endpoints = if self.has("--endpoints") { self.endpoints.to_vec() } else { Vec::new() };
-        Ok(Target { endpoints, credentials: self.credentials.sources()? })
+        Ok(Target::new(endpoints, self.credentials.sources()?))
     }
 
     /// Names a context that no flag has chosen, if this host belongs to another cluster.
@@ -276,12 +295,17 @@ impl Choice<'_> {
 }
 
 impl Target {
+    fn new(endpoints: Vec<String>, credentials: Sources) -> Target {
+        Target { endpoints, credentials, ..Target::default() }
+    }
+
     fn of_context(name: &str) -> Result<Target, CliError> {
-        Store::find()?.read(name).map(|(endpoints, credentials)| Target { endpoints, credentials })
+        let Context { name, endpoints, credentials, destinations } = Store::find()?.read(name)?;
+        Ok(Target { endpoints, credentials, context: Some(name), destinations })
     }
 
     fn of_host(layout: &Layout) -> Result<Option<Target>, CliError> {
-        Ok(layout.credentials()?.map(|(endpoints, credentials)| Target { endpoints, credentials }))
+        Ok(layout.credentials()?.map(|(endpoints, credentials)| Target::new(endpoints, credentials)))
     }
 
     /// Takes each setting that is missing from `stored`.
@@ -293,7 +317,10 @@ impl Target {
                 token: own.token.or(other.token),
                 ca_file: own.ca_file.or(other.ca_file),
                 certificate: own.certificate.or(other.certificate),
+                tunnel: None,
             },
+            context: stored.context,
+            destinations: stored.destinations,
         }
     }
 
@@ -352,10 +379,6 @@ pub(super) fn context_in_use() -> (Option<String>, Option<String>) {
     }
     let hidden = current.filter(|current| *current != name);
     (Some(name), hidden.map(|current| format!("{CONTEXT} overrides the context {current}")))
-}
-
-pub(super) fn is_same(one: &str, other: &str) -> bool {
-    one.trim().trim_end_matches('/').eq_ignore_ascii_case(other.trim().trim_end_matches('/'))
 }
 
 fn variable(name: &str) -> Option<String> {

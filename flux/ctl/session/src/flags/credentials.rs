@@ -10,6 +10,7 @@ use flux_input::file::is_stream;
 
 use crate::CliError;
 use crate::flags::GLOBAL_FLAGS;
+use crate::host::secret::sha256;
 
 /// The variables that let a process act as this client.
 pub const IDENTITY_VARIABLES: [&str; 4] =
@@ -56,14 +57,21 @@ impl CredentialFlags {
             token: self.token.clone().map(TokenSource::Value).or(token_file),
             ca_file: self.ca_file.clone(),
             certificate: self.cert_file.clone().zip(self.key_file.clone()),
+            tunnel: None,
         })
     }
 }
 
-/// Returns whether two CA files have a certificate in common. It does not consume a pipe.
+/// Returns whether two CA files have a certificate in common.
 pub fn have_same_ca(one: &Path, other: &Path) -> bool {
-    let read = |path: &Path| path.is_file().then(|| flux_tls::pem::certificates(path).ok()).flatten();
-    read(one).zip(read(other)).is_some_and(|(one, other)| one.iter().any(|ca| other.contains(ca)))
+    let theirs = authorities(other);
+    authorities(one).iter().any(|own| theirs.contains(own))
+}
+
+/// Returns the hash of each certificate in a CA file, or none if it cannot be read. It does not consume a pipe.
+pub fn authorities(path: &Path) -> Vec<String> {
+    let certificates = path.is_file().then(|| flux_tls::pem::certificates(path).ok()).flatten();
+    certificates.iter().flatten().map(|certificate| hex::encode(sha256(certificate))).collect()
 }
 
 /// Returns the environment variables that give another process the same credentials. A pipe has been read already, so its

@@ -139,7 +139,7 @@ impl Layout {
                 _ => Some(TokenSource::File(self.path(file))),
             }
         });
-        Ok(Some((self.endpoints()?, Sources { token, ca_file: Some(self.path(CA)), certificate: None })))
+        Ok(Some((self.endpoints()?, Sources { token, ca_file: Some(self.path(CA)), ..Sources::default() })))
     }
 
     /// Returns the error for a command that needs `init` or `join` first.
@@ -167,7 +167,7 @@ impl Layout {
     /// Returns a client of this host's cluster that has `token`.
     pub fn client(&self, session: &Session<'_>, token: &str) -> Result<Client, CliError> {
         let token = Some(TokenSource::Value(Secret(token.to_owned())));
-        let sources = Sources { token, ca_file: Some(self.path(CA)), certificate: None };
+        let sources = Sources { token, ca_file: Some(self.path(CA)), ..Sources::default() };
         client(&self.endpoints()?, &sources, session.timeouts())
             .map_err(|error| CliError::Other(format!("cannot load this host's credentials: {error}")))
     }
@@ -208,7 +208,8 @@ pub fn connect(
     ca: &Path,
     token: Option<TokenSource>,
 ) -> Result<(), CliError> {
-    session.credentials = Sources { token, ca_file: Some(ca.to_owned()), certificate: None };
+    session.credentials = Sources { token, ca_file: Some(ca.to_owned()), ..Sources::default() };
+    session.endpoints = endpoints.to_vec();
     session.client = client(endpoints, &session.credentials, session.timeouts())
         .map_err(|error| CliError::Other(format!("cannot load this host's credentials: {error}")))?;
     Ok(())

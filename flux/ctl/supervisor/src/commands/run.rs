@@ -104,7 +104,7 @@ async fn supervise(
             stop: stop.clone(),
         };
         let correct = async {
-            let new = host_address::correction(&flags.instance, session.endpoints, &name).await;
+            let new = host_address::correction(&flags.instance, &session.endpoints, &name).await;
             session.log(&format!("moving from {name} to {new}, from which this host reaches the registry"));
             next = Some(new);
             stop.cancel();

@@ -22,8 +22,8 @@ pub(crate) async fn host_name(
 ) -> Result<String, CliError> {
     let end = Instant::now() + flags.first_start_timeout();
     loop {
-        let awaited = Box::pin(host_address::awaited(flags, session.endpoints)).await;
-        let text = match (awaited, host_address::host_name(&flags.instance, session.endpoints).await) {
+        let awaited = Box::pin(host_address::awaited(flags, &session.endpoints)).await;
+        let text = match (awaited, host_address::host_name(&flags.instance, &session.endpoints).await) {
             (None, Some(name)) => return Ok(name),
             (Some(what), _) if !flags.restarts() && Instant::now() >= end => {
                 let hint = "see --start-timeout".to_owned();

@@ -11,6 +11,7 @@ use flux_plan::{HangPolicy, Settings};
 use flux_probe::{Kind, key};
 use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
 use flux_records::follow::Profile;
+use flux_records::standby::{self, STANDBY_KEY};
 use flux_session::CliError;
 use flux_session::flags::calls;
 use flux_session::flags::instance::InstanceFlags;
@@ -88,6 +89,10 @@ pub struct Run {
     /// meanwhile.
     #[arg(long)]
     pub(crate) stop_first: bool,
+    /// Keep the old version running for this long after each deploy that has no --standby of its own, so that open pages still
+    /// find their scripts.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    standby: Option<Duration>,
     /// Let several copies use a container's writable volumes at once. Without it, such volumes imply --stop-first,
     /// and so does `install --tcp-port`.
     #[arg(long)]
@@ -211,6 +216,7 @@ impl Run {
             instance.metadata.entry(key::KIND.to_owned()).or_insert_with(|| Kind::Tcp.name().to_owned());
         }
         instance.metadata.extend(self.deadline().label().map(|label| (DEADLINE_KEY.to_owned(), label)));
+        instance.metadata.extend(self.standby.map(|time| (STANDBY_KEY.to_owned(), standby::label(time))));
         Ok(instance)
     }
 
@@ -310,6 +316,10 @@ impl Run {
             (
                 self.before_deploy.is_some() && !self.follow,
                 "without --follow there are no deploys, so --before-deploy runs only at the service's first start",
+            ),
+            (
+                self.standby.is_some() && (!self.follow || self.stop_first || self.is_worker()),
+                "--standby has no effect on a worker, with --stop-first, or without --follow",
             ),
             (
                 self.is_worker()

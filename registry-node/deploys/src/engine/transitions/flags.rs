@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use flux_records::follow::Checks;
+use flux_records::{follow::Checks, standby};
 use registry_catalog::Record;
 
 use crate::engine::{
     fleet::Fleet,
     followers::FOLLOWER_KEY,
-    record::{Deploy, DeployPlan},
+    record::{DURATION_MAX, Deploy, DeployPlan},
 };
 
 /// Adapts the deploy of a new version, or refuses it.
@@ -18,7 +18,12 @@ pub(super) fn fit(deploy: &mut Deploy, fleet: Fleet<'_>) -> Result<(), String> {
     deploy.workers = !profiles.is_empty() && !is_outdated && profiles.iter().all(|it| it.worker);
     let plan = &mut deploy.plan;
     plan.stop_first |= profiles.iter().any(|it| it.stop_first);
-    if plan.standby_ms > 0 && (plan.stop_first || profiles.iter().any(|it| it.worker)) {
+    let can_stay = !plan.stop_first && !profiles.iter().any(|profile| profile.worker);
+    // A rollback is meant to stop the version that it replaces.
+    if can_stay && plan.standby_ms == 0 && !plan.declines_standby && deploy.undoes == 0 && !is_outdated {
+        plan.standby_ms = default_standby_ms(fleet, &deploy.from);
+    }
+    if plan.standby_ms > 0 && !can_stay {
         let why = if plan.stop_first { "--stop-first stops it" } else { "a worker would keep taking jobs" };
         return Err(format!("the old version of {service} cannot stay, because {why}: leave out --standby"));
     }
@@ -35,6 +40,14 @@ pub(super) fn fit(deploy: &mut Deploy, fleet: Fleet<'_>) -> Result<(), String> {
         (deploy.plan.steps, deploy.plan.pin) = (vec![100], false);
     }
     Ok(())
+}
+
+/// Returns the longest standby that an instance of `version` asks for.
+fn default_standby_ms(fleet: Fleet<'_>, version: &str) -> u32 {
+    let instances = fleet.catalog.members(fleet.service).filter(|record| record.spec.version == version);
+    let wanted =
+        instances.filter_map(|record| standby::from_label(record.spec.metadata.get(standby::STANDBY_KEY)?));
+    wanted.max().unwrap_or_default().min(DURATION_MAX).as_millis() as u32
 }
 
 impl Deploy {

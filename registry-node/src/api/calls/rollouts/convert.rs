@@ -31,6 +31,7 @@ pub(super) fn plan(request: &pb::StartDeployRequest) -> Result<DeployPlan, Inval
         standby_ms: request.standby_ms,
         stop_first: request.stop_first,
         ignores_lost: request.ignore_lost_balancers,
+        declines_standby: request.no_standby,
     };
     plan.validated()
 }

@@ -24,7 +24,7 @@ pub(super) async fn next_instance(
     let is_named = flags.host.is_some() || flags.url.is_some();
     let host = match is_named {
         true => context.host.to_owned(),
-        false => Box::pin(host_address::next_host(context.session.endpoints, context.host)).await,
+        false => Box::pin(host_address::next_host(&context.session.endpoints, context.host)).await,
     };
     let mut instance = launch.flags.record(Some(&host), port, TTL_DEFAULT)?;
     instance.version = version;

@@ -1,4 +1,4 @@
-//! Reports a digest of each policy to the registry, so that `registryctl doctor` can compare the balancers.
+//! Reports a digest of each policy and each shared setting to the registry, so that `registryctl doctor` can compare the balancers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,8 +6,10 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use flux_records::{Notice, Topic};
 use sha2::{Digest, Sha256};
+use tokio::sync::watch;
 
 use crate::cidr::AddressRange;
+use crate::config::Config;
 use crate::policy::{BasicAuth, Policy};
 use crate::table::Table;
 
@@ -17,13 +19,22 @@ const INTERVAL: Duration = Duration::from_secs(2);
 const POLICIES_MAX: usize = 256;
 
 /// Keeps the report current. Never returns.
-pub async fn report(table: Arc<ArcSwap<Table>>, participant: flux_client::Participant) {
+pub async fn report(
+    table: Arc<ArcSwap<Table>>,
+    config: watch::Receiver<Arc<Config>>,
+    participant: flux_client::Participant,
+) {
     loop {
         let routes = table.load().routes.clone();
         let policies = routes.policies().iter().take(POLICIES_MAX);
         let digests: Vec<_> = policies.map(|policy| (policy.name.to_string(), digest(policy))).collect();
         drop(routes);
+        let settings = config.borrow().digests.clone();
         participant.report(|report| {
+            report.set_notices(
+                Topic::Settings,
+                settings.iter().map(|(key, digest)| Notice::Setting { key, digest }),
+            );
             report.set_notices(
                 Topic::Policies,
                 digests.iter().map(|(name, digest)| Notice::Policy { name, digest }),

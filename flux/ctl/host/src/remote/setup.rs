@@ -1,0 +1,260 @@
+//! `init --on`, which makes a cluster of several machines, or adds machines to one. It keeps no state: the machines show what
+//! is left to do.
+//!
+//! | Module | Job |
+//! |---|---|
+//! | `plan` | Decides what each machine becomes, or refuses |
+//! | `network` | Chooses the machines' addresses |
+//! | `access` | Stores the context and the backup key |
+
+mod access;
+mod network;
+mod plan;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use clap::Args;
+use flux_commands::doctor::{self, Doctor};
+use flux_session::contexts::{self, Context};
+use flux_session::{CliError, Session};
+use ipnet::IpNet;
+
+use self::plan::{Place, Step};
+use super::package::Package;
+use super::protocol::{OpenPorts, Request, SetupStep, Survey};
+use super::ssh::{Connection, SERVER, Scope};
+
+// The flags of `init --on` that stay on this machine.
+#[derive(Debug, Args)]
+pub(crate) struct SetupFlags {
+    /// With --on, install this Debian package of flux on the hosts that are not yet part of the cluster.
+    #[arg(long, value_name = "FILE", requires = "on")]
+    pub(super) package: Option<PathBuf>,
+    /// With --on, the network on which the hosts reach each other, such as 10.0.0.0/16 [default: the private one that they
+    /// share].
+    #[arg(long, value_name = "CIDR", requires = "on", value_parser = network::parse)]
+    network: Option<IpNet>,
+    /// With --on, the roles of the hosts that join, with commas, as for `invite` [default: balancer and services, and node
+    /// until the cluster has three].
+    #[arg(long, value_delimiter = ',', requires = "on", value_parser = ["node", "balancer", "services", "internal"])]
+    roles: Vec<String>,
+}
+
+/// The machines that the command has looked at. Both lists have the same order.
+#[derive(Default)]
+struct Machines {
+    connections: Vec<Connection>,
+    /// Each destination with what it has.
+    surveys: Vec<(String, Survey)>,
+}
+
+/// Sets up the machines at `destinations` with the `words` of `init`. `name` is that of the context, if the user has given one.
+pub(super) async fn run(
+    session: &mut Session<'_>,
+    destinations: &[String],
+    flags: &SetupFlags,
+    words: &[String],
+    name: Option<&str>,
+) -> Result<(), CliError> {
+    let package = flags.package.as_deref().map(Package::open).transpose()?;
+    // This fails now if there is no place for the context.
+    let new_name = name.map_or_else(contexts::free_name, |name| Ok(name.to_owned()))?;
+    let mut machines = Machines::default();
+    for destination in parse_destinations(destinations)? {
+        Box::pin(machines.look(session, &destination, package.as_ref())).await?;
+    }
+    let (context, places) = Box::pin(machines.prepare(session, flags, words, name, package.as_ref()))
+        .await
+        .inspect_err(|_| session.log("no host was changed"))?;
+
+    let entered = Box::pin(machines.enter(session, &places, flags, words)).await;
+    let node =
+        entered.inspect_err(|_| session.log("repeat the command to continue; it skips what is done"))?;
+    let name = context.as_ref().map_or(new_name, |context| context.name.clone());
+    Box::pin(access::store(session, &mut machines, &places, node, name, context)).await?;
+    for connection in &mut machines.connections {
+        connection.close(session).await;
+    }
+    doctor::run(session, &Doctor::default(), Vec::new()).await
+}
+
+fn parse_destinations(given: &[String]) -> Result<Vec<String>, CliError> {
+    let mut all = Vec::new();
+    for text in given {
+        let parsed = match flux_session::ssh::destination(text) {
+            Ok(word) if word == "all" => Err("name each machine as `ssh` takes it, such as root@203.0.113.1"),
+            parsed => parsed,
+        };
+        let destination = parsed.map_err(|hint| CliError::Usage {
+            what: format!("`init --on` cannot use {text:?}"),
+            hint: hint.to_owned(),
+        })?;
+        if !all.contains(&destination) {
+            all.push(destination);
+        }
+    }
+    Ok(all)
+}
+
+impl Machines {
+    async fn ask<T: serde::de::DeserializeOwned>(
+        &mut self,
+        session: &Session<'_>,
+        index: usize,
+        step: SetupStep,
+    ) -> Result<T, CliError> {
+        Box::pin(self.connections[index].ask(session, &Request::Setup(step))).await
+    }
+
+    /// Connects to a machine, and adds it.
+    async fn look(
+        &mut self,
+        session: &Session<'_>,
+        destination: &str,
+        package: Option<&Package<'_>>,
+    ) -> Result<(), CliError> {
+        let mut connection = match package {
+            Some(package) => package.connect(session, destination, destination).await?,
+            None => Connection::open(session, destination, destination, SERVER, Scope::Setup)?,
+        };
+        let survey = connection.ask(session, &Request::Setup(SetupStep::Look)).await?;
+        connection.is_greeted = true;
+        self.connections.push(connection);
+        self.surveys.push((destination.to_owned(), survey));
+        Ok(())
+    }
+
+    /// Makes every check, and returns the cluster's context if it has one, and each machine's place.
+    async fn prepare(
+        &mut self,
+        session: &Session<'_>,
+        flags: &SetupFlags,
+        words: &[String],
+        name: Option<&str>,
+        package: Option<&Package<'_>>,
+    ) -> Result<(Option<Context>, Vec<Place>), CliError> {
+        let context = access::context_of(&self.surveys, name)?;
+        if let Some(context) = &context {
+            Box::pin(self.find_node(session, context, package)).await;
+        }
+        let places = plan::decide(&self.surveys, context.as_ref(), &flags.roles, flags.network)?;
+        let mut names = Vec::new();
+        for (index, Place { address, roles, .. }) in places.iter().enumerate() {
+            let check = SetupStep::Check { words: words.to_vec(), address: *address, roles: roles.clone() };
+            names.push(self.ask(session, index, check).await?);
+        }
+        plan::check_names(&self.surveys, &places, &names)?;
+        Box::pin(self.check_firewalls(session, &places)).await?;
+        for (((destination, _), place), name) in self.surveys.iter().zip(&places).zip(names) {
+            let action = match place.step {
+                Step::Stay => "is already",
+                Step::Found => "creates the cluster as",
+                Step::Join { .. } => "joins as",
+            };
+            session.log(&format!(
+                "{destination} {action} {name} at {}, with the roles {}",
+                place.address,
+                place.roles.join(", ")
+            ));
+        }
+        Ok((context, places))
+    }
+
+    /// Adds a node of the context's cluster, unless one of the machines is a node that responds.
+    async fn find_node(&mut self, session: &Session<'_>, context: &Context, package: Option<&Package<'_>>) {
+        for destination in context.destinations.values() {
+            if self.surveys.iter().any(|(_, survey)| survey.hosts.is_some()) {
+                return;
+            }
+            if self.surveys.iter().any(|(known, _)| known == destination) {
+                continue;
+            }
+            let mut other = Machines::default();
+            // The plan reports it if no node is found.
+            if other.look(session, destination, package).await.is_ok()
+                && other.surveys[0].1.hosts.is_some()
+                && access::has_cluster(context, &other.surveys[0].1)
+            {
+                self.connections.append(&mut other.connections);
+                self.surveys.append(&mut other.surveys);
+            }
+        }
+    }
+
+    /// Tests the connections from and to each new host.
+    async fn check_firewalls(&mut self, session: &Session<'_>, places: &[Place]) -> Result<(), CliError> {
+        let mut open: Vec<OpenPorts> = Vec::new();
+        for (index, Place { address, roles, .. }) in places.iter().enumerate() {
+            open.push(
+                self.ask(session, index, SetupStep::Listen { address: *address, roles: roles.clone() })
+                    .await?,
+            );
+        }
+        for (index, from) in places.iter().enumerate() {
+            let mut targets = Vec::new();
+            for (to, ports) in places.iter().zip(&open) {
+                if to.address == from.address || (from.step == Step::Stay && to.step == Step::Stay) {
+                    continue;
+                }
+                let of_nodes = ports.for_nodes.iter().filter(|_| from.has("node"));
+                let of_services =
+                    ports.for_balancers.iter().filter(|_| from.has("balancer") || from.has("internal"));
+                let ports = ports.for_hosts.iter().chain(of_nodes).chain(of_services);
+                targets.extend(ports.map(|port| SocketAddr::new(to.address, *port)));
+            }
+            let failure: Option<(SocketAddr, String)> =
+                self.ask(session, index, SetupStep::Reach { targets }).await?;
+            let Some((target, why)) = failure else { continue };
+            let other = places.iter().position(|place| place.address == target.ip()).unwrap_or(index);
+            let (from, to, port) = (&self.surveys[index].0, &self.surveys[other].0, target.port());
+            let ports = match open[other].for_balancers == Some(port) {
+                true => "the TCP ports 32768 to 60999, on which services listen,".to_owned(),
+                false => format!("TCP port {port}"),
+            };
+            return Err(CliError::Refused {
+                what: format!("{from} cannot reach port {port} of {to} at {}: {why}", target.ip()),
+                hint: format!(
+                    "open {ports} between the hosts, or choose another --network; /usr/share/doc/flux/docs/guides/install.md lists all ports"
+                ),
+            });
+        }
+        Ok(())
+    }
+
+    /// Installs the package on the new hosts, and takes them into the cluster. Returns the index of a node.
+    async fn enter(
+        &mut self,
+        session: &Session<'_>,
+        places: &[Place],
+        flags: &SetupFlags,
+        words: &[String],
+    ) -> Result<usize, CliError> {
+        let mut new = Vec::from_iter((0..places.len()).filter(|index| places[*index].step != Step::Stay));
+        new.sort_by_key(|index| places[*index].step != Step::Found);
+        for &index in new.iter().filter(|_| flags.package.is_some()) {
+            self.connections[index]
+                .ask::<()>(session, &Request::InstallPackage { updates_lists: true })
+                .await?;
+        }
+        let node = plan::inviting_node(&self.surveys).unwrap_or_else(|| new[0]);
+        for index in new {
+            let Place { address, step, .. } = &places[index];
+            let mut invitation = None;
+            if let Step::Join { unfinished } = step {
+                if let Some(name) = unfinished.clone() {
+                    self.ask::<()>(session, node, SetupStep::Remove { name }).await?;
+                }
+                invitation =
+                    Some(self.ask(session, node, SetupStep::Invite { roles: flags.roles.clone() }).await?);
+            }
+            self.ask::<()>(
+                session,
+                index,
+                SetupStep::Enter { words: words.to_vec(), address: *address, invitation },
+            )
+            .await?;
+        }
+        Ok(node)
+    }
+}

@@ -1,0 +1,62 @@
+//! The `describe` command, which prints the `install` command of a service on this host.
+
+use clap::Args;
+use flux_session::host::layout::Layout;
+use flux_session::output::line;
+use flux_session::{CliError, Session};
+use serde_json::json;
+
+use super::Service;
+use super::run_flags::flag_words;
+use crate::remote::On;
+use crate::remote::description::Description;
+use crate::system::unit_syntax::assignments;
+
+pub(crate) const HELP: &str = "Example:
+  registryctl describe web --on all
+
+Hosts that differ get a command each. The values of the variables are not shown.
+Running the printed command changes nothing.";
+
+#[derive(Debug, Args)]
+pub struct Describe {
+    /// Service name.
+    service: String,
+    #[command(flatten)]
+    _on: On,
+}
+
+pub(crate) async fn run(
+    session: &mut Session<'_>,
+    layout: &Layout,
+    flags: &Describe,
+) -> Result<(), CliError> {
+    let missing = || CliError::NotFound {
+        what: format!("the service {} is not installed on this host", flags.service),
+        hint: "--on all asks the hosts that have it".to_owned(),
+    };
+    if !layout.has(flux_session::host::layout::RECORD) {
+        return Err(missing());
+    }
+    let service = Service::new(layout, &flags.service)?;
+    let definition = Box::pin(service.definition(session)).await?.ok_or_else(missing)?;
+    let mut notes = Vec::new();
+    if !definition.is_exact {
+        notes.push(
+            "An earlier release has installed the service, so try this command with --dry-run first."
+                .to_owned(),
+        );
+    }
+    let own = Vec::from_iter(assignments(&service.own_lines()?).into_iter().map(|found| found.name));
+    if !own.is_empty() {
+        notes.push(format!("Set by hand in /{}: {}.", service.env, own.join(", ")));
+    }
+    let description = Description {
+        service: flags.service.clone(),
+        flags: definition.flags.iter().flat_map(flag_words).collect(),
+        command: definition.command,
+        variables: service.stored_variables()?.by_name.into_keys().collect(),
+        notes,
+    };
+    session.print(&if session.output.json { line(&json!(description)) } else { description.text(None) })
+}
