@@ -162,7 +162,7 @@ def any_host_can_be_lost(world: World) -> None:
         other.run(f"echo printed-without-{name} >/proc/$(pgrep -x server)/fd/1")
         eventually("the log goes on", lambda: f"printed-without-{name}" in computer.output("cat /root/followed"))
         world.set_links(host, "up")
-        eventually("all hosts are up", lambda: computer.output("registryctl hosts").count(" up ") == len(world.hosts))
+        eventually("all hosts are up", lambda: computer.output("registryctl hosts -o json").count('"state":"up"') == len(world.hosts))
         eventually("one host holds the address", lambda: len(holders(list(world.hosts.values()), FLOATING)) == 1)
 
     for name, host in world.hosts.items():

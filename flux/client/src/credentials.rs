@@ -15,7 +15,7 @@ use http::{HeaderMap, HeaderValue, header};
 
 pub use self::token_file::TokenFile;
 use crate::home::Visit;
-use crate::transport::network::Tunnel;
+use crate::network::Tunnel;
 use crate::{Error, ErrorKind};
 
 /// The maximum length of a token. The registry's own tokens are far shorter.

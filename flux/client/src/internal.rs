@@ -19,12 +19,12 @@ pub use crate::env::{
 pub use crate::failover::final_error;
 use crate::leader_hint::Node;
 pub use crate::leader_hint::is_loopback;
+pub use crate::network::{Duplex, Network, Tunnel};
 pub use crate::participant::{Following, OtherClusters};
 pub use crate::positions::Feed;
 use crate::registration::deadline::drain_within;
 pub use crate::transport::call::Call;
 pub use crate::transport::connector::resolve;
-pub use crate::transport::network::{Duplex, Network, Tunnel};
 pub use crate::withdrawn::withdrawn;
 use crate::{
     Answer, BarrierReport, Builder, Client, Code, Error, Instance, Participant, Registration, Status,

@@ -27,6 +27,7 @@ mod leader_hint;
 mod lock;
 mod log;
 mod metrics;
+mod network;
 mod participant;
 mod pipeline;
 mod positions;

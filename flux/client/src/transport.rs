@@ -7,7 +7,6 @@ pub(crate) mod call;
 pub(crate) mod connector;
 pub(crate) mod grpc;
 pub(crate) mod grpc_channel;
-pub(crate) mod network;
 mod other_server;
 mod probe;
 pub(crate) mod rest;
@@ -26,12 +25,12 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::call::{Reply, Request};
-use self::network::Network;
 use crate::credentials::{Bearer, Credentials};
 use crate::error::Code;
 use crate::latency::Latencies;
 use crate::leader_hint::Node;
 use crate::metrics::Metrics;
+use crate::network::Network;
 use crate::{Error, Transport};
 
 /// The maximum response size. It fits a whole catalog, and limits what a misbehaving server can make the client buffer.

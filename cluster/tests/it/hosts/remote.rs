@@ -284,6 +284,8 @@ fn described_command_changes_nothing_and_dry_run_names_what_another_would() {
         let site = Site::new("describe").await;
         let odd = "it's \"$HOME\" `x` \\ *\né";
         let files = || site.hosts.each_ref().map(|host| files(&host.path("etc")));
+        // Below --root, no unit starts that would add the routes.
+        site.ctl("service set web --route a.test --route b.test", &[]).await.ok();
         // `install` adds --port, --follow, --pass-credentials, --stop-first and flags for the engine to these.
         for (name, flags) in [
             (
@@ -315,7 +317,6 @@ fn described_command_changes_nothing_and_dry_run_names_what_another_would() {
             assert!(files() == before, "{line}");
         }
 
-        site.ctl("service set web --route a.test --route b.test", &[]).await.ok();
         let (before, changed) =
             (files(), "--version v1 --route a.test --route c.test --env PIN=lion --env NEW=1 -- true");
         let dry = site.ctl(&format!("install web --on second --dry-run {changed}"), &[]).await.ok();

@@ -9,8 +9,8 @@ use crate::credentials::{Secret, Sources, TokenSource};
 use crate::failover::Dispatcher;
 use crate::leader_hint::Node;
 use crate::metrics::Metrics;
+use crate::network::Network;
 use crate::transport::Connections;
-use crate::transport::network::Network;
 use crate::{Error, Transport};
 
 /// The default of [`Builder::call_timeout`].

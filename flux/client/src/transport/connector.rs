@@ -21,11 +21,11 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::rustls::{self, AlertDescription, ClientConfig};
 use tower::{BoxError, Service, ServiceExt};
 
-use super::network::{Duplex, Network, Tunnel};
 use super::other_server::USE_CLIENT_PORT;
 use crate::Error;
 use crate::credentials::{Credentials, Tls};
 use crate::latency::Latency;
+use crate::network::{Duplex, Network, Tunnel};
 
 /// The timeout of the TCP handshake, and again of the TLS handshake. Calls move on to another node much earlier.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -102,6 +102,8 @@ pub(super) async fn run(
                 reply(session, &())?;
             }
             Request::InstallPackage { updates_lists } => {
+                // If the command is interrupted and repeated meanwhile, its checks must find the ports free.
+                setup.listeners.clear();
                 let path = flags
                     .package
                     .as_ref()

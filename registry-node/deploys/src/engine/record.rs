@@ -70,8 +70,8 @@ pub struct DeployPlan {
     /// Whether it goes ahead although lost balancers may lose requests. It has an effect from feature level 8 on.
     #[serde(default, with = "level_5")]
     pub ignores_lost: bool,
-    /// Whether the caller has declined the service's default standby. Only the start of the deploy reads it.
-    #[serde(skip)]
+    /// Whether the caller has declined the service's default standby.
+    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
     pub declines_standby: bool,
 }
 

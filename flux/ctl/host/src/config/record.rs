@@ -29,7 +29,7 @@ const ADMIN_PORT: u16 = 8060;
 const NAME_BYTES_MAX: usize = 48;
 
 /// The flags that `init` and `join` share.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct HostFlags {
     /// The IP address at which the other hosts reach this one [default: for `init`, this host's only address; for `join`,
     /// the address that reaches the cluster].
@@ -47,6 +47,9 @@ pub(crate) struct HostFlags {
     /// The port of the balancer's internal listener, on loopback [default: 7090].
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     internal_port: Option<u16>,
+    /// Whether `init --on` runs the command, and so prints its own summary.
+    #[arg(skip)]
+    pub(crate) is_sent: bool,
 }
 
 /// None of these types implements `Debug`, because they hold secrets.

@@ -72,12 +72,13 @@ pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Init
     checks::clock(session, layout).await?;
     let backup = flags.backup.open().await?;
     let mut changes = Changes::new(layout);
+    changes.names_files = !flags.host.is_sent;
     let result = Box::pin(set_up(session, layout, &mut changes, flags, backup.as_ref())).await;
     let record = changes.end(session, result).await?;
     let has_tls = matches!(record.origin, Origin::Init { acme_email: Some(_), .. });
     flags.host.warn_about_ports(session, &record, has_tls);
     start::describe(session, layout, &record);
-    if backup.is_none() {
+    if backup.is_none() && !flags.host.is_sent {
         key::remind(session, layout);
     }
     report(session, layout, &record).await?;
@@ -153,6 +154,7 @@ async fn set_up(
 impl Init {
     /// Sets the address that `init --on` has chosen.
     pub(crate) fn take_place(&mut self, address: IpAddr) -> Result<(), CliError> {
+        self.host.is_sent = true;
         let is_relative = self.acme_ca_file.as_ref().is_some_and(|path| path.is_relative());
         if self.host.address.replace(address).is_none() && self.backup.restore.is_none() && !is_relative {
             return Ok(());
@@ -166,7 +168,15 @@ impl Init {
     }
 
     /// Makes the checks of `init` or `join` for a host with these `roles`, and changes nothing. Returns the host's name.
-    pub(crate) fn check(&self, layout: &Layout, roles: Vec<String>) -> Result<String, CliError> {
+    pub(crate) fn check(
+        mut self,
+        layout: &Layout,
+        roles: Vec<String>,
+        is_listed: bool,
+    ) -> Result<String, CliError> {
+        if !is_listed {
+            self.host = HostFlags::default();
+        }
         if let Some(old) = Record::read(layout)? {
             let conflict = match &old.origin {
                 _ if old.pending.is_some() => None,

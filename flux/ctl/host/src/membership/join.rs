@@ -72,6 +72,7 @@ pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Join
         Joining { layout, flags: &flags.host, invitation, node, backup: backup.as_ref() },
         Changes::new(layout),
     );
+    changes.names_files = !flags.host.is_sent;
     let result = Box::pin(joining.run(session, &mut changes)).await;
     let record = changes.end(session, result).await?;
     Box::pin(key::try_fetch(session, layout)).await;

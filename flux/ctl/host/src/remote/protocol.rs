@@ -56,8 +56,9 @@ pub(crate) enum Request {
 pub(crate) enum SetupStep {
     /// The reply is a [`Survey`].
     Look,
-    /// Fails if the machine cannot take this place, or has been set up with other flags. The reply is its name.
-    Check { words: Vec<String>, address: IpAddr, roles: Vec<String> },
+    /// Fails if the machine cannot take this place, or has been set up with other flags. The reply is its name. Unless it
+    /// `is_listed` in `--on`, only the flags for the whole cluster apply to it.
+    Check { words: Vec<String>, address: IpAddr, roles: Vec<String>, is_listed: bool },
     /// Listens where the host will, until it is set up. The reply is its [`OpenPorts`].
     Listen { address: IpAddr, roles: Vec<String> },
     /// Connects to each target. The reply is the first that fails with the reason, or null.

@@ -66,17 +66,24 @@ pub(super) async fn run(
     }
     let (context, places) = Box::pin(machines.prepare(session, flags, words, name, package.as_ref()))
         .await
-        .inspect_err(|_| session.log("no host was changed"))?;
+        .map_err(|error| conclude(session, error, "no host was changed"))?;
 
     let entered = Box::pin(machines.enter(session, &places, flags, words)).await;
     let node =
-        entered.inspect_err(|_| session.log("repeat the command to continue; it skips what is done"))?;
+        entered.map_err(|error| conclude(session, error, "repeat the command, which skips what is done"))?;
     let name = context.as_ref().map_or(new_name, |context| context.name.clone());
     Box::pin(access::store(session, &mut machines, &places, node, name, context)).await?;
     for connection in &mut machines.connections {
         connection.close(session).await;
     }
     doctor::run(session, &Doctor::default(), Vec::new()).await
+}
+
+/// Writes `error`, and then what it means for the hosts.
+fn conclude(session: &Session<'_>, error: CliError, consequence: &str) -> CliError {
+    let (code, _) = session.log_error(error);
+    session.log(consequence);
+    CliError::Exit(code)
 }
 
 fn parse_destinations(given: &[String]) -> Result<Vec<String>, CliError> {
@@ -134,14 +141,19 @@ impl Machines {
         name: Option<&str>,
         package: Option<&Package<'_>>,
     ) -> Result<(Option<Context>, Vec<Place>), CliError> {
-        let context = access::context_of(&self.surveys, name)?;
+        let (context, listed) = (access::context_of(&self.surveys, name)?, self.surveys.len());
         if let Some(context) = &context {
             Box::pin(self.find_node(session, context, package)).await;
         }
         let places = plan::decide(&self.surveys, context.as_ref(), &flags.roles, flags.network)?;
         let mut names = Vec::new();
         for (index, Place { address, roles, .. }) in places.iter().enumerate() {
-            let check = SetupStep::Check { words: words.to_vec(), address: *address, roles: roles.clone() };
+            let check = SetupStep::Check {
+                words: words.to_vec(),
+                address: *address,
+                roles: roles.clone(),
+                is_listed: index < listed,
+            };
             names.push(self.ask(session, index, check).await?);
         }
         plan::check_names(&self.surveys, &places, &names)?;

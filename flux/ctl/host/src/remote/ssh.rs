@@ -109,8 +109,10 @@ impl Connection {
         session.console.progress(&format!("connecting to {host}"));
         session.console.end_progress();
         let mut command = ssh::command();
+        // A package is compressed already, and a release is not.
+        command.arg("-T").args((!matches!(scope, Scope::Setup)).then_some("-C"));
         // `ssh` joins the words again.
-        command.args(["-T", "-C", "--", destination]).args(remote_command.split(' '));
+        command.args(["--", destination]).args(remote_command.split(' '));
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(|error| CliError::Other(ssh::not_started(&error)))?;
         let (input, output) =

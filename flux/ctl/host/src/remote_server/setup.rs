@@ -46,9 +46,9 @@ impl Setup<'_> {
         let layout = self.layout;
         Ok(match step {
             SetupStep::Look => json!(Box::pin(self.look(session)).await?),
-            SetupStep::Check { words, address, roles } => {
+            SetupStep::Check { words, address, roles, is_listed } => {
                 checks::clock_is_set()?;
-                json!(self.init(&words, address)?.check(layout, roles)?)
+                json!(self.init(&words, address)?.check(layout, roles, is_listed)?)
             }
             SetupStep::Listen { address, roles } => {
                 let ports = self.listen(address, &roles).await;

@@ -28,6 +28,8 @@ pub(crate) struct Changes<'a> {
     undo: Vec<Undo>,
     /// Whether a failure keeps the changes, because a repetition needs them.
     pub(crate) are_kept: bool,
+    /// Whether a success names the files that it has written.
+    pub(crate) names_files: bool,
     written: Vec<PathBuf>,
     lock: Option<File>,
 }
@@ -43,7 +45,14 @@ enum Undo {
 
 impl<'a> Changes<'a> {
     pub(crate) fn new(layout: &'a Layout) -> Changes<'a> {
-        Changes { layout, undo: Vec::new(), are_kept: false, written: Vec::new(), lock: None }
+        Changes {
+            layout,
+            undo: Vec::new(),
+            are_kept: false,
+            names_files: true,
+            written: Vec::new(),
+            lock: None,
+        }
     }
 
     /// Waits until no other command changes this host.
@@ -205,7 +214,10 @@ impl<'a> Changes<'a> {
         result: Result<T, CliError>,
     ) -> Result<T, CliError> {
         if result.is_ok() {
-            self.written.iter().for_each(|path| session.log(&format!("wrote {}", path.display())));
+            self.written
+                .iter()
+                .filter(|_| self.names_files)
+                .for_each(|path| session.log(&format!("wrote {}", path.display())));
         } else if self.are_kept {
             session.log("the changes so far are kept; repeat the command to finish");
         } else {
