@@ -8,6 +8,7 @@ use flux_input::{duration, size};
 use sha2::{Digest, Sha256};
 
 use super::yaml::{self, Entry, Node, Value};
+use crate::cidr::AddressRange;
 
 /// The keys that describe one host or its capacity, and `policies`, which have digests of their own.
 const OWN_KEYS: &str = "accessLog admin floatingAddress host ioUring logFormat maxConnections metrics name nameServers policies \
@@ -36,7 +37,13 @@ pub fn of_file(text: &str) -> BTreeMap<String, String> {
 /// Iterates over the keys that have a value, except the paths of files, which may differ between hosts.
 fn entries(node: &Node) -> impl Iterator<Item = &Entry> {
     let all = if let Value::Map(entries) = &*node.value { &entries[..] } else { &[] };
-    all.iter().filter(|entry| !entry.key.ends_with("File") && !matches!(*entry.value.value, Value::Null))
+    let is_empty = |value: &Value| match value {
+        Value::Null => true,
+        Value::Scalar { .. } => false,
+        Value::List(items) => items.is_empty(),
+        Value::Map(entries) => entries.is_empty(),
+    };
+    all.iter().filter(move |entry| !entry.key.ends_with("File") && !is_empty(&entry.value.value))
 }
 
 /// Describes the options of the public listeners.
@@ -58,7 +65,7 @@ fn normalised(node: &Node) -> String {
         Value::Scalar { text, .. } => match (duration::parse(text), size::parse(text)) {
             (Ok(time), _) => time.as_nanos().to_string(),
             (_, Ok(bytes)) => bytes.to_string(),
-            _ => text.clone(),
+            _ => text.parse::<AddressRange>().map_or_else(|_| text.clone(), |range| range.to_string()),
         },
         Value::List(items) => {
             let mut texts = Vec::from_iter(items.iter().map(normalised));
@@ -89,7 +96,7 @@ mod tests {
              listeners: [{address: '10.0.0.1:80'}, {address: '127.0.0.1:7090', internal: true}]\nacme: {email: a@b.c, caFile: x}",
         );
         let second = "# Edited.\r\nname: b\r\nworkers: 8\r\nresponseTimeout: '1m'\r\nmaxBodyBytes: 1048576\r\nhealthyStatuses: 200\r\n\
-             trustedProxies:\r\n  - 10.0.0.2\r\n  - 10.0.0.1\r\nacme: {caFile: y, email: a@b.c}\r\nlisteners: [{address: '[::]:80'}]\r\n";
+             trustedProxies:\r\n  - 10.0.0.2\r\n  - 10.0.0.1/32\r\nroutes: []\r\nacme: {caFile: y, email: a@b.c}\r\nlisteners: [{address: '[::]:80'}]\r\n";
         assert_eq!(of_file(second), first);
         for (old, new, key) in [
             ("1048576", "2MiB", "maxBodyBytes"),

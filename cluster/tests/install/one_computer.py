@@ -176,7 +176,7 @@ def described_command_changes_nothing(world: World) -> None:
     install = guide("Run a service").splitlines()[-1].replace(" -- ", " --env PIN=tiger --standby 5m --writable /srv/data/ --memory 200M -- ")
     world.run(f'{install} "$(cat odd)" "two words"')
     copies = [host.run("pgrep -x server") for host in world.hosts.values()]
-    described = world.run("registryctl describe web --on all")
+    described = world.computer.run("registryctl describe web --on all")
     print(described)
     assert "Variables: PIN." in described and "tiger" not in described
     assert world.run(described).count("unchanged") == len(copies)
@@ -185,7 +185,7 @@ def described_command_changes_nothing(world: World) -> None:
     assert dry.count("change the command") == dry.count("keep the variable PIN") == len(copies)
     assert [host.run("pgrep -x server") for host in world.hosts.values()] == copies
     assert world.run("echo input | registryctl exec web --on host-2 -- sh -c 'echo $(cat) $PIN $(id -un)'") == "input tiger flux-run-web"
-    assert "/dev/pts/" in world.run("script -qec 'registryctl exec web --on host-2 -- tty' /dev/null")
+    assert "/dev/pts/" in world.run("script -qec 'registryctl exec web --on ops@b -- tty' /dev/null")
 
 
 def killed_command_completes(world: World) -> None:

@@ -315,10 +315,15 @@ async fn dispatch(
     if let Some(name) = context.filter(|_| args.command.changes_cluster() && contexts::all().len() > 1) {
         session.log(&format!("using the context {name}"));
     }
-    let result = Box::pin(complete(&mut session, args)).await;
+    let mut result = Box::pin(complete(&mut session, args)).await;
     if let Some(tunnel) = &session.ssh {
         let failures = if result.is_err() { tunnel.failures() } else { Vec::new() };
         failures.iter().for_each(|failure| session.log(&format!("warning: {failure}")));
+        if let Err(CliError::Call { error, hint, .. }) = &mut result
+            && let Some(remedy) = tunnel.remedy().filter(|_| error.is_retryable())
+        {
+            remedy.clone_into(hint);
+        }
         tunnel.close().await;
     }
     result

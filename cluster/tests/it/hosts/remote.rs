@@ -317,6 +317,10 @@ fn described_command_changes_nothing_and_dry_run_names_what_another_would() {
             assert!(files() == before, "{line}");
         }
 
+        site.ctl("describe nothing --on all", &[]).await.fails(3, "no host has the service nothing");
+        let first_install = "install new --on first --dry-run --version v1 --directory /srv/new/{version}";
+        assert!(site.ctl(first_install, &["--", "true"]).await.ok().out.contains("need the release v1"));
+        site.ctl(first_install, &["--upload", "missing", "--", "true"]).await.fails(2, "cannot pack missing");
         let (before, changed) =
             (files(), "--version v1 --route a.test --route c.test --env PIN=lion --env NEW=1 -- true");
         let dry = site.ctl(&format!("install web --on second --dry-run {changed}"), &[]).await.ok();
@@ -367,12 +371,12 @@ fn doctor_names_a_setting_that_only_one_balancer_has() {
             let report = first.ctl("doctor").await.out;
             report
                 .lines()
-                .filter_map(|line| Some(line.split_once("the balancers have another ")?.1.to_owned()))
+                .filter_map(|line| Some(line.split_once("`maxBodyBytes` in balancer.yaml ")?.1.to_owned()))
                 .collect::<String>()
         };
         edit(&second, "1MiB");
         eventually("doctor names the key", TIMEOUT, async || {
-            differences().await == "`maxBodyBytes` on first than on second"
+            differences().await == "has one value on first, and another on second"
         })
         .await;
         edit(&first, "1048576");

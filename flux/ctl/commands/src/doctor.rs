@@ -28,6 +28,7 @@ use flux_client::{Client, Code, Error, ErrorKind, Member, TrafficQuery};
 use flux_session::output::console::printable;
 use flux_session::output::{line, unix_ms};
 use flux_session::registry::host_list;
+use flux_session::ssh::SshTunnel;
 use flux_session::{CliError, Session};
 use futures_util::future::{LocalBoxFuture, TryFutureExt as _, join_all};
 use proto::registry::v1 as wire;
@@ -213,7 +214,9 @@ async fn examine_once(session: &Session<'_>, unchecked: Severity) -> (Vec<Entry>
                 matches!(error.code(), Code::Unavailable | Code::Timeout) && error.kind() == ErrorKind::Other;
             let (_, message, mut remedy) =
                 CliError::call("cannot list the nodes", error).explain(&session.endpoints);
-            if is_silent {
+            if let Some(of_ssh) = session.ssh.as_ref().and_then(SshTunnel::remedy).filter(|_| is_silent) {
+                of_ssh.clone_into(&mut remedy);
+            } else if is_silent {
                 remedy += ". On a node from `init` or `join`, see `systemctl status flux-registry`";
             }
             let finding = Finding {

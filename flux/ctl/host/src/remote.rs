@@ -45,7 +45,7 @@ use serde_json::{Value, json};
 
 use self::package::Package;
 use self::protocol::{Inspection, Request, Sent, VARIABLES_SOURCE};
-use self::ssh::{Connection, Scope};
+use self::ssh::Scope;
 
 /// The longest URL of a heartbeat.
 pub(crate) const URL_BYTES_MAX: usize = 2_048;
@@ -151,22 +151,28 @@ pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFutu
         let all = host_list::fetch_brief(session)
             .await
             .map_err(|error| CliError::call("cannot list the hosts", error))?;
-        let chosen = choose(&all, &flags.hosts.on, |host| kind.applies_to(host))?;
+        let chosen = choose(&all, &addresses_for_destinations(session, &flags.hosts.on), |host| {
+            kind.applies_to(host)
+        })?;
         if chosen.is_empty() {
             let hint = "`registryctl hosts` shows the hosts' roles and services".to_owned();
-            return Err(CliError::NotFound { what: "--on all matches no host".to_owned(), hint });
+            let what = match kind {
+                Kind::Describe(service) | Kind::Exec(service) => format!("no host has the service {service}"),
+                _ => "--on all matches no host".to_owned(),
+            };
+            return Err(CliError::NotFound { what, hint });
         }
         let mut connections = match (kind, &flags.setup.package) {
             (Kind::Exec(_), _) => return Box::pin(exec_on_each(session, &chosen, &words)).await,
             (Kind::Upgrade, Some(path)) => {
-                Box::pin(send_package(session, &Package::open(path)?, &chosen)).await?
+                Box::pin(Package::open(path)?.send_to_all(session, &chosen)).await?
             }
             _ => Box::pin(ssh::connect_all(session, &chosen, Scope::Everything)).await?,
         };
         if let (Kind::Describe(service), false) = (kind, session.output.json) {
             let mut wanted = all.iter().filter(|host| Kind::Install(service).applies_to(host));
             let is_everywhere = wanted.all(|host| chosen.contains(host));
-            return Box::pin(describe(session, connections, words, is_everywhere)).await;
+            return Box::pin(description::print(session, connections, words, is_everywhere)).await;
         }
         if let Kind::Install(service) = kind {
             if flags.changes_hosts() {
@@ -183,7 +189,7 @@ pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFutu
                 .rev()
                 .max_by_key(|it| it.is_derived);
             sent.digest_key = Some(offered.map_or_else(new_key, |it| Ok(it.key.clone()))?);
-            if let Some(directory) = flags.upload.as_ref().filter(|_| flags.changes_hosts()) {
+            if let Some(directory) = &flags.upload {
                 Box::pin(upload::for_install(session, flags, directory, &mut connections, &inspections))
                     .await?;
             }
@@ -193,7 +199,7 @@ pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFutu
             let run = async {
                 if flags.setup.package.is_some() {
                     connection =
-                        Box::pin(install_package(session, &mut connection, &chosen[position])).await?;
+                        Box::pin(package::install(session, &mut connection, &chosen[position])).await?;
                 }
                 connection.ask::<String>(session, &request).await
             };
@@ -229,53 +235,6 @@ async fn exec_on_each(session: &Session<'_>, hosts: &[wire::Host], words: &[Stri
     Ok(())
 }
 
-async fn describe(
-    session: &mut Session<'_>,
-    mut connections: Vec<Connection>,
-    words: Vec<String>,
-    is_everywhere: bool,
-) -> Result<(), CliError> {
-    let (request, mut all) = (Request::Run { words, is_json: true, sent: Sent::default() }, Vec::new());
-    for connection in &mut connections {
-        let output: String = connection.ask(session, &request).await?;
-        connection.close(session).await;
-        let invalid = |error| CliError::Other(format!("invalid response from {}: {error}", connection.host));
-        all.push((connection.host.as_str(), serde_json::from_str(&output).map_err(invalid)?));
-    }
-    session.print(&description::merged(&all, is_everywhere))
-}
-
-/// Brings the package to every host before any is changed.
-async fn send_package(
-    session: &Session<'_>,
-    package: &Package<'_>,
-    hosts: &[wire::Host],
-) -> Result<Vec<Connection>, CliError> {
-    let mut connections = Vec::new();
-    for host in hosts {
-        let mut connection =
-            package.connect(session, &host.name, &ssh::destination(session, host).await).await?;
-        connection.greet(session, host).await?;
-        connections.push(connection);
-    }
-    Ok(connections)
-}
-
-/// Installs the package that `connection` has brought, and returns a connection that the installed program serves.
-async fn install_package(
-    session: &Session<'_>,
-    connection: &mut Connection,
-    host: &wire::Host,
-) -> Result<Connection, CliError> {
-    connection.ask::<()>(session, &Request::InstallPackage { updates_lists: false }).await?;
-    connection.close(session).await;
-    let destination = ssh::destination(session, host).await;
-    let mut installed = Connection::open(session, &host.name, &destination, ssh::SERVER, Scope::Everything)?;
-    // The first connection has verified the host, which has been changed since.
-    installed.is_greeted = true;
-    Ok(installed)
-}
-
 impl OnHosts {
     /// Returns whether the command is `init`, which needs no cluster.
     pub fn is_init(&self) -> bool {
@@ -307,6 +266,17 @@ impl OnHosts {
         }
         Ok(sent)
     }
+}
+
+/// Replaces each of the context's SSH destinations among `names` by its host's address.
+fn addresses_for_destinations(session: &Session<'_>, names: &[String]) -> Vec<String> {
+    let replace = |name: &String| {
+        let mut stored = session.ssh.iter().flat_map(|tunnel| tunnel.destinations());
+        stored
+            .find(|(_, destination)| *destination == name)
+            .map_or_else(|| name.clone(), |(address, _)| address.to_string())
+    };
+    names.iter().map(replace).collect()
 }
 
 /// Returns the hosts that `--on` names, each once and in its order.

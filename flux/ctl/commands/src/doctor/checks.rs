@@ -342,8 +342,8 @@ fn quorum(cluster: &Observations, report: &mut Report) -> String {
             Warning,
             "the cluster has one voter, so it tolerates no failure".to_owned(),
             &cluster.remedy(
-                "grow to three nodes: run `registryctl invite --max-uses 2`, and the `join` command that it prints \
-                 on the new hosts",
+                "grow to three nodes: repeat `registryctl init --on` with further hosts, or run `registryctl invite --max-uses 2`, \
+                 and the `join` command that it prints on the new hosts",
                 "add two nodes with `registryctl cluster join` and `registryctl cluster promote`",
             ),
         ),

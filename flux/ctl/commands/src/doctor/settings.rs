@@ -46,7 +46,10 @@ pub(super) async fn examine(session: &Session<'_>) -> Vec<Finding> {
             check: "balancers",
             about: About::Cluster,
             severity: Severity::Warning,
-            message: format!("the balancers have another `{key}` on {}", groups.join(" than on ")),
+            message: format!(
+                "`{key}` in balancer.yaml has one value on {}",
+                groups.join(", and another on ")
+            ),
             remedy: REMEDY.to_owned(),
         })
     };

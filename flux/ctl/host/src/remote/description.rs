@@ -1,6 +1,10 @@
 //! The output of `describe`: a service's `install` command, as a shell reads it.
 
+use flux_session::{CliError, Session};
 use serde::{Deserialize, Serialize};
+
+use super::protocol::{Request, Sent};
+use super::ssh::Connection;
 
 /// How one host has installed a service. It is also the JSON of `describe`.
 #[derive(PartialEq, Eq, Serialize, Deserialize)]
@@ -44,9 +48,26 @@ impl Description {
     }
 }
 
+/// Asks each host with the `words` of `describe`, and prints the commands.
+pub(super) async fn print(
+    session: &mut Session<'_>,
+    mut connections: Vec<Connection>,
+    words: Vec<String>,
+    is_everywhere: bool,
+) -> Result<(), CliError> {
+    let (request, mut all) = (Request::Run { words, is_json: true, sent: Sent::default() }, Vec::new());
+    for connection in &mut connections {
+        let output: String = connection.ask(session, &request).await?;
+        connection.close(session).await;
+        let invalid = |error| CliError::Other(format!("invalid response from {}: {error}", connection.host));
+        all.push((connection.host.as_str(), serde_json::from_str(&output).map_err(invalid)?));
+    }
+    session.print(&merged(&all, is_everywhere))
+}
+
 /// Returns one command for each group of hosts that have the same description. With `is_everywhere`, the hosts are those that
 /// `install --on all` would choose.
-pub(super) fn merged(all: &[(&str, Description)], is_everywhere: bool) -> String {
+fn merged(all: &[(&str, Description)], is_everywhere: bool) -> String {
     let mut groups: Vec<(&Description, Vec<&str>)> = Vec::new();
     for (host, description) in all {
         match groups.iter_mut().find(|(known, _)| *known == description) {

@@ -8,8 +8,10 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 
 use flux_session::{CliError, Session};
+use proto::registry::v1 as wire;
 
-use super::ssh::{Connection, Scope};
+use super::protocol::Request;
+use super::ssh::{self, Connection, Scope};
 
 /// The start of every Debian package.
 const MAGIC: &[u8; 21] = b"!<arch>\ndebian-binary";
@@ -43,6 +45,22 @@ impl<'a> Package<'a> {
             return Err(invalid("it is not a Debian package".to_owned()));
         }
         Ok(Package { path, bytes: file.metadata().map_err(|error| invalid(error.to_string()))?.len() })
+    }
+
+    /// Brings the package to every host before any is changed.
+    pub async fn send_to_all(
+        &self,
+        session: &Session<'_>,
+        hosts: &[wire::Host],
+    ) -> Result<Vec<Connection>, CliError> {
+        let mut connections = Vec::new();
+        for host in hosts {
+            let mut connection =
+                self.connect(session, &host.name, &ssh::destination(session, host).await).await?;
+            connection.greet(session, host).await?;
+            connections.push(connection);
+        }
+        Ok(connections)
     }
 
     /// Sends the package to `destination`, and returns a connection that the program in it serves.
@@ -93,4 +111,19 @@ impl<'a> Package<'a> {
             result => result.map(|()| connection),
         }
     }
+}
+
+/// Installs the package that `connection` has brought, and returns a connection that the installed program serves.
+pub(super) async fn install(
+    session: &Session<'_>,
+    connection: &mut Connection,
+    host: &wire::Host,
+) -> Result<Connection, CliError> {
+    connection.ask::<()>(session, &Request::InstallPackage { updates_lists: false }).await?;
+    connection.close(session).await;
+    let destination = ssh::destination(session, host).await;
+    let mut installed = Connection::open(session, &host.name, &destination, ssh::SERVER, Scope::Everything)?;
+    // The first connection has verified the host, which has been changed since.
+    installed.is_greeted = true;
+    Ok(installed)
 }

@@ -68,6 +68,9 @@ pub(super) async fn run(
         .await
         .map_err(|error| conclude(session, error, "no host was changed"))?;
 
+    if places.iter().any(|place| place.step == Step::Found) && !contexts::all().is_empty() {
+        session.log("this is a new cluster; to add hosts to an existing one, list one of its hosts too, or give its --context");
+    }
     let entered = Box::pin(machines.enter(session, &places, flags, words)).await;
     let node =
         entered.map_err(|error| conclude(session, error, "repeat the command, which skips what is done"))?;

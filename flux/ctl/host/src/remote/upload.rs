@@ -93,6 +93,13 @@ pub(super) async fn for_install(
         });
     }
     let mut packed = if is_first { Some(pack(session, directory, &flags.env_file).await?) } else { None };
+    if !flags.changes_hosts() {
+        session.log(&match is_first {
+            true => format!("--upload would send {} as {version}", directory.display()),
+            false => format!("--upload would copy {version} to the hosts that lack it; `deploy --upload` sends a new release"),
+        });
+        return Ok(());
+    }
     let left_out = left_out(directory, &flags.env_file);
 
     if let Some(previous) = inspections.iter().map(|it| &it.previous_version).find(|it| !it.is_empty()) {

@@ -10,6 +10,7 @@ use super::Service;
 use super::run_flags::flag_words;
 use crate::remote::On;
 use crate::remote::description::Description;
+use crate::remote::releases::Releases;
 use crate::system::unit_syntax::assignments;
 
 pub(crate) const HELP: &str = "Example:
@@ -44,6 +45,12 @@ pub(crate) async fn run(
     if !definition.is_exact {
         notes.push(
             "An earlier release has installed the service, so try this command with --dry-run first."
+                .to_owned(),
+        );
+    }
+    if Releases::of_service(layout, service.name)?.is_some() {
+        notes.push(
+            "The service keeps its deployed version. A new host needs the release, as from --upload DIR."
                 .to_owned(),
         );
     }

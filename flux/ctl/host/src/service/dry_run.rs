@@ -13,6 +13,7 @@ use super::routes::{self, REMOVAL};
 use super::run_flags::{Flag, flag_words};
 use super::unit::Files;
 use crate::remote::description::shell_line;
+use crate::remote::releases::Releases;
 use crate::system::units;
 
 #[derive(Clone, Copy)]
@@ -36,6 +37,7 @@ impl Service<'_> {
         session: &mut Session<'_>,
         files: &Files<'_>,
         wanted: &[StoredRoute],
+        releases: Option<Releases<'_>>,
     ) -> Result<(), CliError> {
         let (old, new) = (Box::pin(self.definition(session)).await?, self.definition_in(&files.env)?);
         let mut found = Differences::default();
@@ -43,6 +45,18 @@ impl Service<'_> {
         found.compare_variables(files);
         if self.seed()?.is_none() {
             Box::pin(self.compare_registry(session, files, wanted, &mut found)).await?;
+        }
+        let deployed = Box::pin(self.other_version(session, &files.flags)).await;
+        found.stays.extend(
+            deployed.iter().map(|version| format!("the version {version}, which is that of the last deploy")),
+        );
+        if let Some((releases, version)) =
+            releases.zip(deployed.as_deref().or(files.flags.values("version").last()))
+            && !releases.directory(version)?.is_dir()
+        {
+            found
+                .changes
+                .push(format!("need the release {version}, which this host lacks; --upload brings it"));
         }
         let action = match &old {
             Some(old) => Box::pin(self.action(files, old, &new)).await?,
@@ -94,7 +108,7 @@ impl Service<'_> {
         })
     }
 
-    /// Compares the command with the service's routes, settings and version.
+    /// Compares the command with the service's routes and settings.
     async fn compare_registry(
         &self,
         session: &Session<'_>,
@@ -127,9 +141,6 @@ impl Service<'_> {
             found
                 .stays
                 .push(format!("the TCP port {port}, until `registryctl service set {name} --tcp-port none`"));
-        }
-        if let Some(current) = Box::pin(self.other_version(session, flags)).await {
-            found.stays.push(format!("the version {current}, which is that of the last deploy"));
         }
         Ok(())
     }

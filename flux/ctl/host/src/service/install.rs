@@ -194,7 +194,7 @@ pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout, given: &Inst
     interruptible(session, changes.lock(session)).await?;
     let files = interruptible(session, Box::pin(service.files(session, given, flags))).await?;
     if given.dry_run {
-        return Box::pin(service.dry_run(session, &files, &wanted)).await;
+        return Box::pin(service.dry_run(session, &files, &wanted, given.releases(layout))).await;
     }
     files.variable_changes.log(session);
     // A closed terminal must not leave files that were never tried.

@@ -6,14 +6,14 @@ use std::process::Stdio;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flux_client::internal::{ADDRESS_VARIABLE, ENDPOINTS_VARIABLE, Sources};
+use flux_client::internal::{ADDRESS_VARIABLE, Sources};
 use serde_json::json;
 use tempfile::NamedTempFile;
 use tokio::time::timeout;
 
 use super::members;
 use super::store::{Context, DEFAULT_NAME, Store};
-use crate::host::layout::{CA, CLIENT_ENV};
+use crate::host::layout::{CA, CLIENT_ENV, ENDPOINTS_VARIABLE};
 use crate::host::pin::fetch_ca;
 use crate::output::{line, table};
 use crate::ssh::{self, SshTunnel};
@@ -160,13 +160,13 @@ async fn read_host(destination: &str) -> Result<Option<HostFiles>, CliError> {
         _ => return Ok(None),
     };
     let text = flux_input::file::text_lossy(&output);
-    let variable = |name: &str| {
-        let value = text.lines().rev().find_map(|line| line.trim().strip_prefix(name)?.strip_prefix('='))?;
+    let variable = |start: &str| {
+        let value = text.lines().rev().find_map(|line| line.trim().strip_prefix(start))?;
         Some(value.trim_matches(['"', '\'']))
     };
     let parse = || {
         Some(HostFiles {
-            address: variable(ADDRESS_VARIABLE)?.parse().ok()?,
+            address: variable(&format!("{ADDRESS_VARIABLE}="))?.parse().ok()?,
             endpoints: variable(ENDPOINTS_VARIABLE)?.split(',').map(str::to_owned).collect(),
             ca_pem: text[text.find("-----BEGIN")?..].trim().to_owned(),
         })

@@ -28,6 +28,8 @@ use super::Destinations;
 /// How long a direct connection is tried alone, until a login has succeeded.
 const HEAD_START: Duration = Duration::from_millis(250);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
+/// A login that is pending for this long may be why a command has failed.
+const SLOW_LOGIN: Duration = Duration::from_secs(3);
 /// The least time between two logins to one host. Frequent failures could get this machine banned.
 const LOGIN_INTERVAL: Duration = Duration::from_secs(15);
 
@@ -86,10 +88,9 @@ impl SshTunnel {
             let length = login.messages.read_at(&mut bytes, 0).unwrap_or(0);
             let messages = String::from_utf8_lossy(&bytes[..length]);
             match login.master.peek() {
-                None => Some(format!("the SSH login to {destination} has not completed")),
+                None => (login.began.elapsed() >= SLOW_LOGIN).then(|| format!("the SSH login to {destination} has not completed")),
                 Some(None) => Some(format!(
-                    "cannot log in to {destination}: {}; check that `ssh -o BatchMode=yes {destination}` works, which needs \
-                     ssh-agent for a key with a passphrase",
+                    "cannot log in to {destination}: {}; `ssh {destination}` must work without a prompt",
                     messages.lines().last().unwrap_or("no response").trim_end_matches(['.', '\r'])
                 )),
                 Some(Some(_)) => messages
@@ -98,6 +99,14 @@ impl SshTunnel {
             }
         };
         self.state().logins.iter().filter_map(describe).collect()
+    }
+
+    /// Returns the remedy for a call that has reached no node, if SSH is the cause at every host that was tried.
+    pub fn remedy(&self) -> Option<&'static str> {
+        let failures = self.failures().len();
+        (failures > 0 && failures == self.state().logins.len()).then_some(
+            "this context reaches the nodes through SSH, so correct what the warnings about SSH name",
+        )
     }
 
     /// Ends all processes of the tunnel.
