@@ -240,6 +240,12 @@ def other_computers_log_in(world: World) -> None:
     job = "export XDG_CONFIG_HOME=/root/job; registryctl login --ssh ops@a,ops@b,ops@c,ops@e --token-file ci.token"
     assert "promoted v2" in world.run(f"({job}; registryctl deploy web v2 --upload build --steps 100 --hold 1s)")
 
+    # Each login takes longer than a call may, as it can through a jump host.
+    slow = world.computer.root / "usr/local/bin/ssh"
+    slow.write_text('#!/bin/sh\ncase "$*" in *ControlMaster=yes*) sleep 8 ;; esac\nexec /usr/bin/ssh "$@"\n')
+    slow.chmod(0o755)
+    assert world.run("registryctl kv get answer") == "42"
+
     # A minimal system has no CA certificates.
     host, node = world.hosts["d"], world.hosts["b"]
     digest = node.run("grep -v -- --- /etc/flux/ca.pem | base64 -d | sha256sum | cut -d ' ' -f 1")

@@ -36,7 +36,7 @@ rm -r "$work/unpacked"
 run_script() {
     local result=passed
     mkdir "$work/$1" || return
-    timeout --signal INT 900 python3 -Bu "$1" "$base" "$work/$1" "$work/packages" ${RELEASED_PACKAGES:+"$RELEASED_PACKAGES"} 2>&1 |
+    timeout --signal INT 1500 python3 -Bu "$1" "$base" "$work/$1" "$work/packages" ${RELEASED_PACKAGES:+"$RELEASED_PACKAGES"} 2>&1 |
         sed -u "s|^|$1: |" | tee "$work/$1.log" || result=FAILED
     rm -rf --one-file-system "${work:?}/$1"
     echo "systemd: $1 $result in $SECONDS s"

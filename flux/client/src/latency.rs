@@ -1,7 +1,8 @@
 //! Measures how long each node takes to respond, so that timeouts grow for a slow node and stay short for a silent one.
 //!
 //! Only something that arrives is evidence: a handshake, a response or a message. A timeout alone lengthens nothing here.
-//! A pending DNS lookup counts too, because a resolver waits 5 s for a silent name server before it asks the next.
+//! A pending DNS lookup counts too, because a resolver waits 5 s for a silent name server before it asks the next. So does the
+//! first login of a tunnel.
 
 #[cfg(test)]
 mod tests;
@@ -37,8 +38,8 @@ pub(crate) const STREAM_INTERVAL: Duration = Duration::from_secs(1);
 /// A node that is not slow counts as dead after this long without such data.
 pub(crate) const STREAM_IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// How often a pending DNS lookup raises the estimate.
-const LOOKUP_STEP: Duration = Duration::from_millis(500);
+/// How often a pending DNS lookup or login raises the estimate.
+const PENDING_STEP: Duration = Duration::from_millis(500);
 
 /// The response times of all nodes that a client has contacted.
 #[derive(Debug, Default)]
@@ -104,20 +105,16 @@ impl Latency {
 
     /// Awaits a lookup of the node's host name, and raises the estimate while it is pending.
     pub(crate) async fn during_lookup<T>(&self, lookup: impl Future<Output = T>) -> T {
-        let began = Instant::now();
-        let mut lookup = pin!(lookup);
-        loop {
-            if let Ok(result) = timeout(LOOKUP_STEP, &mut lookup).await {
-                return result;
-            }
+        while_pending(lookup, |elapsed| {
             self.lock().resolving_at = Some(Instant::now());
-            self.raise(began.elapsed());
-        }
+            self.raise(elapsed);
+        })
+        .await
     }
 
     /// Returns whether a connection is waiting for a slow DNS lookup.
     pub(crate) fn is_resolving(&self) -> bool {
-        self.lock().resolving_at.is_some_and(|at| at.elapsed() < 2 * LOOKUP_STEP)
+        self.lock().resolving_at.is_some_and(|at| at.elapsed() < 2 * PENDING_STEP)
     }
 
     /// Records the arrival of data on an HTTP/2 connection.
@@ -173,6 +170,17 @@ impl Latency {
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Awaits `work`, and calls `step` at intervals with the time that has elapsed.
+pub(crate) async fn while_pending<T>(work: impl Future<Output = T>, step: impl Fn(Duration)) -> T {
+    let (began, mut work) = (Instant::now(), pin!(work));
+    loop {
+        match timeout(PENDING_STEP, &mut work).await {
+            Ok(result) => return result,
+            Err(_) => step(began.elapsed()),
+        }
     }
 }
 

@@ -2,7 +2,6 @@
 
 use std::fmt::Debug;
 use std::io;
-use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -15,8 +14,8 @@ pub trait Network: Debug + Send + Sync {
 
 /// A second way to the nodes, such as SSH. Its connections use TLS as direct ones do, and the first that is ready is used.
 pub trait Tunnel: Debug + Send + Sync {
-    /// Returns how long a direct connection is tried alone.
-    fn head_start(&self) -> Duration;
+    /// Returns whether it has logged in to any host.
+    fn is_open(&self) -> bool;
 
     /// Opens a connection to `port` of the node `host`, or fails within a limited time.
     fn connect(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Box<dyn Duplex>>>;

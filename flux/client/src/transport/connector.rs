@@ -24,11 +24,14 @@ use tower::{BoxError, Service, ServiceExt};
 use super::other_server::USE_CLIENT_PORT;
 use crate::Error;
 use crate::credentials::{Credentials, Tls};
-use crate::latency::Latency;
+use crate::latency::{Latency, while_pending};
 use crate::network::{Duplex, Network, Tunnel};
 
 /// The timeout of the TCP handshake, and again of the TLS handshake. Calls move on to another node much earlier.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How long a direct connection is tried alone, until a tunnel is open.
+const DIRECT_HEAD_START: Duration = Duration::from_millis(250);
 
 /// The timeout of a DNS lookup. It allows for two silent name servers.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
@@ -139,13 +142,20 @@ impl Connector {
     async fn connect_either(&self, tunnel: &dyn Tunnel, uri: &Uri) -> Result<Socket, BoxError> {
         let tunnelled = async {
             let began = Instant::now();
-            let stream =
-                tunnel.connect(uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(443)).await?;
+            let login = tunnel.connect(uri.host().unwrap_or_default(), uri.port_u16().unwrap_or(443));
+            // Once another host has responded, a login that is still pending may be to a host that is down.
+            let wait_longer = |elapsed| {
+                if !tunnel.is_open() {
+                    self.latency.raise(elapsed);
+                }
+            };
+            let stream = while_pending(login, wait_longer).await?;
             self.latency.raise(began.elapsed());
             Ok(Socket::Other(Box::new(self.secure(stream, uri).await?)))
         };
         let mut direct = pin!(self.connect_directly(uri));
-        match timeout(tunnel.head_start(), &mut direct).await {
+        let head_start = if tunnel.is_open() { Duration::ZERO } else { DIRECT_HEAD_START };
+        match timeout(head_start, &mut direct).await {
             Ok(Ok(socket)) => Ok(socket),
             Ok(Err(_)) => tunnelled.await,
             Err(_) => match select(direct, pin!(tunnelled)).await {

@@ -25,8 +25,6 @@ use tokio::time::{Instant, timeout};
 
 use super::Destinations;
 
-/// How long a direct connection is tried alone, until a login has succeeded.
-const HEAD_START: Duration = Duration::from_millis(250);
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// A login that is pending for this long may be why a command has failed.
 const SLOW_LOGIN: Duration = Duration::from_secs(3);
@@ -231,8 +229,8 @@ impl SshTunnel {
 }
 
 impl Tunnel for SshTunnel {
-    fn head_start(&self) -> Duration {
-        if self.state().logins.values().any(Login::is_open) { Duration::ZERO } else { HEAD_START }
+    fn is_open(&self) -> bool {
+        self.state().logins.values().any(Login::is_open)
     }
 
     fn connect(&self, host: &str, port: u16) -> BoxFuture<'static, io::Result<Box<dyn Duplex>>> {
