@@ -67,7 +67,7 @@ fn search(bug: Bug) -> Option<Search> {
         Bug::EarlyDrainAck | Bug::KeptCopyStopped | Bug::LostBalancerIgnored => {
             return Some(Search::Site("Drained"));
         }
-        Bug::LeavingCopyCounts => return Some(Search::Site("Served")),
+        Bug::LeavingCopyCounts | Bug::ExpiredNotKept => return Some(Search::Site("Served")),
         Bug::DeployEndsEarly | Bug::VersionOnlyInDeploy => return Some(Search::Site("Settled")),
         Bug::StopBeforeRecord | Bug::GoodReleaseRejected => return Some(Search::Site("Promoted")),
         Bug::UpEndsRetiring => return Some(Search::Site("Drained")),
@@ -76,7 +76,6 @@ fn search(bug: Bug) -> Option<Search> {
         Bug::StopFirstForgotten => return Some(Search::Site("Alone")),
         // These bugs prove the rules of the site test.
         Bug::KeyWriteDropped
-        | Bug::ExpiredNotKept
         | Bug::UncountedPicks
         | Bug::AllowListIgnored
         | Bug::PostStreamEnded
