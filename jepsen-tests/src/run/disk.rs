@@ -71,6 +71,10 @@ impl Disk {
             anyhow::ensure!(Instant::now() < deadline, "after {BUSY_WITHIN:?}: {error:#}");
             tokio::time::sleep(BUSY_POLL).await;
         }
+        // A mount namespace that was created meanwhile has a copy of the mount, and `mount` would reuse that file system
+        // as it is. Removing the directory unmounts the copies.
+        std::fs::remove_dir(&self.at)?;
+        std::fs::create_dir(&self.at)?;
         self.mount().await
     }
 

@@ -57,7 +57,8 @@ impl Running {
         let mut run = Self(command.stdout(Stdio::piped()).spawn().expect("the binary runs"));
         testkit::wait::eventually_blocking("a run begins", TEST_TIMEOUT, || {
             let has_begun = shows(run.pid());
-            assert!(has_begun || run.0.try_wait().expect("a child").is_none(), "the run ended by itself");
+            let is_running = run.0.try_wait().expect("a child").is_none();
+            assert!(has_begun || is_running, "the run ended by itself: {}", run.output());
             has_begun
         });
         run
@@ -71,9 +72,15 @@ impl Running {
     fn interrupt(mut self, signal: Signal) -> String {
         let pid = i32::try_from(self.pid()).expect("Linux pids are below 2^22");
         kill(Pid::from_raw(pid), signal).expect("the process is running");
+        let output = self.output();
+        assert_eq!(self.0.wait().expect("a child").code(), Some(1), "{output}");
+        output
+    }
+
+    /// Returns the standard output, once the process has closed it.
+    fn output(&mut self) -> String {
         let mut output = String::new();
         self.0.stdout.take().expect("the stream is piped").read_to_string(&mut output).expect("text");
-        assert_eq!(self.0.wait().expect("a child").code(), Some(1), "{output}");
         output
     }
 }

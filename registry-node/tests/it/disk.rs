@@ -80,6 +80,8 @@ impl Disk {
     /// Enlarges the backing store and remounts the file system, so that only data on the device remains.
     fn repair(&mut self, backing_mib: u64) {
         tool("umount", &[path(&self.mounted.remove(0))]);
+        // This also unmounts the copies in mount namespaces that other tests have created meanwhile.
+        fs::remove_dir(&self.mount).and_then(|()| fs::create_dir(&self.mount)).expect("an empty directory");
         let backing = self.mount.with_file_name("backing");
         tool("mount", &["-o", &format!("remount,size={backing_mib}m"), path(&backing)]);
         self.mount_image();
