@@ -60,10 +60,11 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     for service in &site.services {
         actors.spawn_local(operator::release(site.clone(), service.clone()));
     }
+    let (has_orders, has_passing_hangs) = (site.one_in(2), site.one_in(6));
     if site.one_in(4) {
-        actors.spawn_local(orders::drain_hosts(site.clone()));
+        actors.spawn_local(orders::drain_hosts(site.clone(), !has_orders && !has_passing_hangs));
     }
-    if site.one_in(2) {
+    if has_orders {
         actors.spawn_local(orders::give(site.clone()));
     }
     if site.one_in(2) {
@@ -75,7 +76,6 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     if site.one_in(3) {
         actors.spawn_local(break_links_of_balancers(site.clone()));
     }
-    let has_passing_hangs = site.one_in(6);
     if has_passing_hangs {
         actors.spawn_local(hangs::come_and_go(site.clone()));
     }
