@@ -51,7 +51,7 @@ impl Search {
 fn search(bug: Bug) -> Option<Search> {
     let seeds = match bug {
         Bug::ResumeAtR | Bug::HashOrder => 5,
-        Bug::SlowWatcherDrops | Bug::NoDedupe | Bug::AppliedIndexApart => 20,
+        Bug::AckBeforeFsync | Bug::SlowWatcherDrops | Bug::NoDedupe | Bug::AppliedIndexApart => 20,
         Bug::ReadWithoutQuorum | Bug::NoGrace => 50,
         Bug::ExpireUnchecked | Bug::SilentInstall | Bug::CompactionOffByOne => 200,
         Bug::DrainIgnoresBudget => 100,

@@ -336,8 +336,9 @@ fn totals(reports: &[Report]) -> Vec<(u64, &'static str)> {
         (sum(|r| r.faults.bad_links), "leaders with bad links"),
         (sum(|r| r.faults.hung_disks), "leaders with a hung disk"),
         (sum(|r| r.faults.shared_faults), "faults of all nodes"),
-        (sum(|r| r.faults.messages), "messages"),
-        (sum(|r| r.faults.lost), "lost"),
+        (sum(|r| r.faults.traffic.messages), "messages"),
+        (sum(|r| r.faults.traffic.lost), "lost"),
+        (sum(|r| r.faults.traffic.broken_pipelines), "streams broken with several appends in flight"),
     ]
 }
 

@@ -6,14 +6,17 @@
 use std::{
     collections::BTreeMap,
     convert::Infallible,
-    sync::{Arc, Mutex, MutexGuard},
+    sync::{
+        Arc, Mutex, MutexGuard,
+        atomic::{AtomicUsize, Ordering},
+    },
     task::{Context, Poll},
     time::Duration,
 };
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
-use http_body_util::{BodyExt, Collected, StreamBody};
+use futures_util::{StreamExt, future::BoxFuture};
+use http_body_util::{BodyExt, BodyStream, Collected, StreamBody};
 use hyper::body::Frame;
 use registry_core::{
     consensus::{Dial, NoConnection, PeerService, Tuning, Wire, WireError},
@@ -34,6 +37,11 @@ const SILENCE_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// The messages of the simulation are short. A heartbeat or a vote is below this size, and an entry is above it.
 const LARGE_BYTES: usize = 128;
+
+/// The frames of one stream that travel in one direction at the same time.
+const FRAMES_IN_FLIGHT: usize = 32;
+/// On a lossy link, a stream is reset once for this many lost messages.
+const LOSSES_PER_RESET: u32 = 8;
 
 /// The only bidirectional streaming call.
 const STREAMING_PATH: &str = "/raft.v1.Raft/Append";
@@ -71,10 +79,18 @@ struct State {
     conditions: NetworkConditions,
     /// Directions that override the default conditions.
     local: BTreeMap<(u64, u64), NetworkConditions>,
-    sent: u64,
-    lost: u64,
+    traffic: Traffic,
     /// Unary requests and duplicates that have reached their destination.
     arrived: u64,
+}
+
+/// What has happened on the network.
+#[derive(Debug, Default, Clone, Copy)]
+pub struct Traffic {
+    pub messages: u64,
+    pub lost: u64,
+    /// Streams that broke while several appends awaited a response.
+    pub broken_pipelines: u64,
 }
 
 #[derive(Clone)]
@@ -119,8 +135,7 @@ impl Net {
             refusing: false,
             conditions: NetworkConditions::FAIR,
             local: BTreeMap::new(),
-            sent: 0,
-            lost: 0,
+            traffic: Traffic::default(),
             arrived: 0,
         }));
         Self { state, tuning: Tuning::default() }
@@ -201,10 +216,19 @@ impl Net {
         self.state().conditions = conditions;
     }
 
-    /// Messages sent, and how many of them were lost.
-    pub fn counts(&self) -> (u64, u64) {
-        let state = self.state();
-        (state.sent, state.lost)
+    pub fn traffic(&self) -> Traffic {
+        self.state().traffic
+    }
+
+    /// Draws whether a stream in this direction is reset now, and records that.
+    fn resets(&self, (from, to): (u64, u64)) -> bool {
+        let mut state = self.state();
+        let lost = state.local.get(&(from, to)).unwrap_or(&state.conditions).lost;
+        let resets = state.rng.u32(..1000 * LOSSES_PER_RESET) < lost;
+        if resets {
+            state.trace.note(&[1, from, to], "stream reset");
+        }
+        resets
     }
 
     /// Returns the dialer of node `from`. URLs have the form `http://node-ID`.
@@ -243,8 +267,8 @@ impl Net {
         let doubled = state.rng.u32(..1000) < conditions.doubled && !lost;
         let first = (!lost).then(|| delay(&mut state.rng));
         let second = doubled.then(|| delay(&mut state.rng));
-        state.sent += 1;
-        state.lost += u64::from(lost);
+        state.traffic.messages += 1;
+        state.traffic.lost += u64::from(lost);
         state.trace.note(&[1, from, to, bytes as u64, first.map_or(0, |d| d.as_micros() as u64)], what);
         if let Some(delay) = second {
             state.trace.note(&[1, from, to, delay.as_micros() as u64], "duplicate drawn");
@@ -302,41 +326,70 @@ impl Net {
 /// One direction of a stream.
 type Messages = mpsc::Sender<Result<Frame<Bytes>, Status>>;
 
-/// A long-lived stream. Messages are transmitted one by one, in order. The stream fails if one cannot be delivered.
+/// A long-lived stream. Its messages travel at the same time, and arrive in order. The stream fails if one cannot be
+/// delivered, and a lossy network also resets it at random.
 #[derive(Clone)]
 struct Link {
     net: Net,
     path: String,
     /// Cancelled when the called process exits or the connection fails.
     broken: CancellationToken,
+    /// The requests that have been sent and whose responses have not arrived.
+    unanswered: Arc<AtomicUsize>,
 }
 
 impl Link {
-    /// Forwards messages until the stream ends or either side is closed.
+    /// Forwards requests, or else responses, until the stream ends or either side is closed.
     async fn pump(
         self,
         way: (u64, u64),
-        mut from: Body,
+        are_requests: bool,
+        from: Body,
         to: Messages,
-        double: impl Fn(Bytes, Duration) + Send,
+        double: impl Fn(Bytes, Duration) + Send + Sync,
     ) {
+        let data_of = |frame: &Frame<Bytes>| frame.data_ref().cloned().unwrap_or_default();
+        let (link, double) = (&self, &double);
+        let carried = move |frame: Result<Frame<Bytes>, Status>| async move {
+            let frame = frame?;
+            let data = data_of(&frame);
+            if are_requests {
+                link.unanswered.fetch_add(messages_in(&data), Ordering::Relaxed);
+            }
+            let crosses =
+                link.net.carry(way, &link.path, data.len(), |delay| double(data.clone(), delay)).await;
+            if crosses && !link.net.resets(way) { Ok(frame) } else { Err(lost()) }
+        };
+        let frames = BodyStream::new(from).map(carried).boxed();
+        let mut arrivals = frames.buffered(FRAMES_IN_FLIGHT);
         loop {
             let frame = tokio::select! {
                 biased;
                 () = self.broken.cancelled() => Some(Err(lost())),
-                frame = from.frame() => frame,
+                frame = arrivals.next() => frame,
             };
             let Some(frame) = frame else { return };
-            let data = frame.as_ref().ok().and_then(Frame::data_ref).cloned().unwrap_or_default();
-            let crosses = frame.is_err()
-                || self.net.carry(way, &self.path, data.len(), |delay| double(data.clone(), delay)).await;
-            let ends = frame.is_err() || !crosses;
-            let frame = if crosses { frame } else { Err(lost()) };
+            if !are_requests {
+                let answered = frame.as_ref().map_or(0, |frame| messages_in(&data_of(frame)));
+                let is_pipelined = self.unanswered.fetch_sub(answered, Ordering::Relaxed) > 1;
+                self.net.state().traffic.broken_pipelines += u64::from(is_pipelined && frame.is_err());
+            }
+            let ends = frame.is_err();
             if to.send(frame).await.is_err() || ends {
                 return self.broken.cancel();
             }
         }
     }
+}
+
+/// Counts the gRPC messages in `data`. Each begins with a flag and its length.
+fn messages_in(mut data: &[u8]) -> usize {
+    let mut count = 0;
+    while let Some(([_, length @ ..], rest)) = data.split_first_chunk::<5>() {
+        data = &rest[u32::from_be_bytes(*length) as usize..];
+        count += 1;
+    }
+    count
 }
 
 fn lost() -> Status {
@@ -357,7 +410,12 @@ impl Net {
             return Err(broken());
         }
         let port = self.state().nodes.get(&to).cloned().ok_or_else(|| WireError(NoConnection.into()))?;
-        let link = Link { net: self.clone(), path: path.clone(), broken: port.gone.child_token() };
+        let link = Link {
+            net: self.clone(),
+            path: path.clone(),
+            broken: port.gone.child_token(),
+            unanswered: Arc::default(),
+        };
         let buffered = |body| BufferedRequest {
             uri: head.uri.clone(),
             method: head.method.clone(),
@@ -374,7 +432,7 @@ impl Net {
             }));
         };
         let (there, arriving) = mpsc::channel(1);
-        tokio::spawn(link.clone().pump((from, to), body, there, double));
+        tokio::spawn(link.clone().pump((from, to), true, body, there, double));
         let request = buffered(Bytes::new()).unpack().map(|_| streamed(arriving));
         let service = port.service.clone();
         let begun = tokio::spawn(port.scope.run(async move {
@@ -395,7 +453,7 @@ impl Net {
             {}
         }));
         let (back, arriving) = mpsc::channel(1);
-        tokio::spawn(link.pump((to, from), streamed(making), back, |_, _| ()));
+        tokio::spawn(link.pump((to, from), false, streamed(making), back, |_, _| ()));
         match self.carry((to, from), &path, 0, |_| ()).await {
             true => Ok(http::Response::from_parts(head, streamed(arriving))),
             false => Err(broken()),

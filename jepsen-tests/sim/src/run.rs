@@ -82,14 +82,13 @@ fn run_world(seed: u64, how: RunOptions, play: impl AsyncFnOnce(&mut World)) -> 
 
 impl World {
     fn report(&self, seed: u64) -> Report {
-        let (messages, lost) = self.net.counts();
         Report {
             seed,
             violations: self.cluster.checker().violations(),
             hash: self.trace.hash(),
             simulated: self.trace.now(),
             counts: self.cluster.checker().counts(),
-            faults: Faults { messages, lost, ..self.faults },
+            faults: Faults { traffic: self.net.traffic(), ..self.faults },
         }
     }
 

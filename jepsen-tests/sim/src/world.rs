@@ -12,7 +12,7 @@ use crate::{
     clients::Client,
     cluster::{Cluster, ClusterParams, Process},
     injected_fault::InjectedFault,
-    net::Net,
+    net::{Net, Traffic},
     params::LOST_AFTER,
     trace::Trace,
 };
@@ -43,8 +43,7 @@ pub struct Faults {
     pub transfers: u64,
     pub snapshots: u64,
     pub members: u64,
-    pub messages: u64,
-    pub lost: u64,
+    pub traffic: Traffic,
     pub cores: u64,
     pub leader_kills: u64,
     pub leader_freezes: u64,
@@ -133,7 +132,7 @@ impl World {
         self.cluster.checker().look(&observed);
         self.check_leader_leases();
         self.cluster.note_repaired(&observed);
-        let ((messages, _), now) = (self.net.counts(), self.trace.now());
+        let (messages, now) = (self.net.traffic().messages, self.trace.now());
         if (messages > MESSAGES_MAX || now > SIMULATED_MAX) && !self.is_site && !self.has_failed() {
             let what =
                 format!("R2: {messages} messages in {now:?}, at most {MESSAGES_MAX} in {SIMULATED_MAX:?}");

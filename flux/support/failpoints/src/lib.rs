@@ -35,6 +35,8 @@ macro_rules! bugs {
 bugs! {
     /// The database and its manifest (the `sidecar` file) are never synced.
     SkipFdatasync = "skip-fdatasync",
+    /// The response to an append also acknowledges the later ones in flight, before the follower has synced them.
+    AckBeforeFsync = "ack-before-fsync",
     /// A vote is never written to disk.
     VoteNotPersisted = "vote-not-persisted",
     /// A leader serves linearizable reads without confirming its leadership with a quorum.

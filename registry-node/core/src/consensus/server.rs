@@ -16,15 +16,20 @@ use std::{
 
 use bytes::Bytes;
 use futures_util::{
+    StreamExt, TryStreamExt,
     future::BoxFuture,
-    stream::{self, BoxStream},
+    stream::{self, BoxStream, TryReadyChunksError},
 };
 use openraft::{
     EntryPayload,
     async_runtime::watch::WatchReceiver,
     raft::{AppendEntriesRequest, AppendError},
 };
-use proto::raft::v1::{self as pb, raft_server};
+use proto::raft::v1::{
+    self as pb,
+    append_response::{Conflict, Result as Answer, Success},
+    raft_server,
+};
 use registry_catalog::{HASH_VERSION, InstanceId, encode_outcome};
 use registry_storage::{Full, Slot, Space, Store};
 use tokio::time::Instant;
@@ -206,6 +211,29 @@ impl PeerServer {
         Ok(consensus)
     }
 
+    /// Handles the appends that have arrived together, and returns their responses up to the first error. Raft gets
+    /// them as one request if possible, so that they share an fsync.
+    async fn take_all(
+        &self,
+        sender: Sender,
+        lease: Option<Duration>,
+        requests: Vec<pb::AppendRequest>,
+    ) -> Vec<Result<pb::AppendResponse, Status>> {
+        if let Some(joined) = message::joined(&requests)
+            && let Ok(answer) = self.take(sender, lease, joined).await
+            && matches!(answer.result, Some(Answer::Success(_)))
+        {
+            return vec![Ok(answer); requests.len()];
+        }
+        let mut answers: Vec<Result<_, _>> = Vec::new();
+        for request in requests {
+            if answers.last().is_none_or(Result::is_ok) {
+                answers.push(self.take(sender, lease, request).await);
+            }
+        }
+        answers
+    }
+
     /// Handles an append request, which carries entries or is a heartbeat. `lease` is the leader's announced lease.
     async fn take(
         &self,
@@ -237,7 +265,6 @@ impl PeerServer {
         // A request without entries always follows an entry that this node has acknowledged to that leader.
         let (leader, acknowledged) = (append.vote, append.prev_log_id.filter(|_| append.entries.is_empty()));
         let answer = consensus.0.node.raft().append_entries(append).await.map_err(stopped)?;
-        use pb::append_response::{Conflict, Result as Answer, Success};
         let result = match answer {
             Ok(_) => Answer::Success(Success {}),
             Err(AppendError::Conflict { .. }) => {
@@ -318,15 +345,13 @@ impl raft_server::Raft for PeerServer {
         let lease = metadata::leader_lease(request.metadata());
         let (sender, mut requests) = (Sender::of(&request), request.into_inner());
         let first = requests.message().await?.ok_or_else(|| missing("append"))?;
-        let begin = (self.clone(), sender, lease, requests, Some(first));
-        let answers = stream::try_unfold(begin, async |(server, sender, lease, mut requests, first)| {
-            let next = match first {
-                Some(first) => Some(first),
-                None => requests.message().await?,
-            };
-            let Some(next) = next else { return Ok(None) };
-            Ok(Some((server.take(sender, lease, next).await?, (server, sender, lease, requests, None))))
+        let server = self.clone();
+        let arrivals = stream::iter([Ok(first)]).chain(requests).try_ready_chunks(message::APPENDS_IN_FLIGHT);
+        let answers = arrivals.map_err(|TryReadyChunksError(_, status)| status).and_then(move |requests| {
+            let server = server.clone();
+            async move { Ok(stream::iter(server.take_all(sender, lease, requests).await)) }
         });
+        let answers = answers.try_flatten();
         Ok(Response::new(Box::pin(answers)))
     }
 

@@ -63,6 +63,7 @@ mod min_drain;
 mod one_way_partition;
 #[cfg(feature = "system-tests")]
 mod packing;
+mod pipeline;
 #[cfg(feature = "system-tests")]
 mod progress;
 #[cfg(feature = "system-tests")]

@@ -17,7 +17,7 @@ pub fn transfer_time(bytes: usize) -> Duration {
     Duration::from_millis((1_000 * bytes.min(BYTES_MIN) / BYTES_PER_SECOND_MIN) as u64)
 }
 
-/// The limit on the bytes of entries in one append.
+/// The limit on the bytes of entries in flight, and so also in one append.
 pub struct BatchSize(usize);
 
 impl Default for BatchSize {
@@ -37,7 +37,12 @@ impl BatchSize {
         sizes.enumerate().take_while(fits).count()
     }
 
-    /// Records that an append of `bytes` was answered or timed out after `took`. Returns whether that reduced the limit.
+    /// Returns whether `bytes` may be in flight at once.
+    pub fn allows(&self, bytes: usize) -> bool {
+        bytes <= self.0
+    }
+
+    /// Records that `bytes` in flight were answered or timed out after `took`. Returns whether that reduced the limit.
     pub fn record(&mut self, bytes: usize, took: Duration) -> bool {
         let before = self.0;
         if took > SLOW && bytes > BYTES_MIN {

@@ -24,6 +24,9 @@ use crate::consensus::{
 /// Exclusive limit on terms and indices from peers, so that Raft can increment them without overflow.
 const COUNT_MAX: u64 = 1 << 62;
 
+/// The most appends that await a peer's response.
+pub const APPENDS_IN_FLIGHT: usize = 16;
+
 pub fn missing(what: &'static str) -> Status {
     Status::invalid_argument(format!("the message has no {what}"))
 }
@@ -51,6 +54,23 @@ pub fn append(request: &pb::AppendRequest) -> Result<AppendEntriesRequest<Types>
     let leader_commit = log_id("the commit index", request.leader_commit.as_ref())?;
     check_not_newer_than_vote(&vote, leader_commit)?;
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
+}
+
+/// Returns one request with the effect of `requests`, if there are several and each continues the one before it.
+pub fn joined(requests: &[pb::AppendRequest]) -> Option<pb::AppendRequest> {
+    let [first, .., last] = requests else { return None };
+    let start = |request: &pb::AppendRequest| request.prev.map_or(0, |prev| u128::from(prev.index) + 1);
+    let continues = |(before, after): (&pb::AppendRequest, &pb::AppendRequest)| {
+        (&before.header, before.vote) == (&after.header, after.vote)
+            && start(before) + before.entries.len() as u128 == start(after)
+    };
+    requests.iter().zip(&requests[1..]).all(continues).then(|| pb::AppendRequest {
+        header: first.header.clone(),
+        vote: first.vote,
+        prev: first.prev,
+        entries: requests.iter().flat_map(|request| request.entries.clone()).collect(),
+        leader_commit: last.leader_commit,
+    })
 }
 
 /// Parses a follower's response to the append request `sent`.

@@ -1,24 +1,25 @@
 //! openraft's network layer: the clients for Raft RPCs, their timeouts, and the leader's handling of the responses.
 
+mod pipeline;
+
 use std::{
     sync::{Arc, OnceLock, Weak},
     time::Duration,
 };
 
-use bytes::Bytes;
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt, stream};
 use openraft::{
     ErrorSubject, ErrorVerb, OptionalSend, Raft, RaftNetworkFactory, RaftNetworkV2, StorageError,
     async_runtime::watch::WatchReceiver,
     base::{BoxFuture, BoxStream},
     errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
-    network::{RPCOption, stream_append_sequential},
+    network::RPCOption,
     raft::{
         AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
         VoteRequest, VoteResponse,
     },
 };
-use proto::raft::v1::{self as pb, append_response::Result as Answer, raft_client::RaftClient};
+use proto::raft::v1::{self as pb, raft_client::RaftClient};
 use tokio::{
     sync::{Mutex, mpsc},
     time::Instant,
@@ -28,8 +29,8 @@ use tonic::Status;
 use tracing::warn;
 
 use super::{
-    append_stream::{AppendStream, coalesce_commits},
-    batch_size::{BatchSize, transfer_time},
+    append_stream::AppendStream,
+    batch_size::BatchSize,
     clients::{Peers, Purpose},
     dialer::Wire,
     disk_space::Refusals,
@@ -54,8 +55,6 @@ const INSTALLED_PER_SECOND: u64 = 1 << 20;
 const BUFFER_FILL_TIME: Duration = Duration::from_secs(1);
 /// A snapshot transfer that lasts this long is logged with its speed.
 const SNAPSHOT_SLOW: Duration = Duration::from_secs(10);
-/// Minimum interval between two warnings about slow appends to one peer.
-const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Creates openraft's clients, which share persistent channels. Cheap to clone.
 #[derive(Clone)]
@@ -212,27 +211,6 @@ impl Link {
         option.hard_ttl().max(if self.purpose == Purpose::Log { 2 * election_max } else { election_max })
     }
 
-    /// Learns from an append with `bytes` of entries, which has ended with `answer` after `took`.
-    fn adapt<T>(&mut self, bytes: usize, took: Duration, answer: &Result<T, RPCError<Types>>) {
-        match answer {
-            Ok(_) => {}
-            Err(RPCError::Network(_timeout)) => self.network.0.peers.links().suspect(self.id),
-            Err(_) => return,
-        }
-        if self.batch_size.record(bytes, took)
-            && self.warned.is_none_or(|at| at.elapsed() >= WARNING_INTERVAL)
-        {
-            self.warned = Some(Instant::now());
-            warn!(
-                peer = self.id,
-                bytes,
-                ?took,
-                timed_out = answer.is_err(),
-                "the peer takes entries slowly, so it gets smaller batches: check the bandwidth of its link, and its disk"
-            );
-        }
-    }
-
     /// Succeeds if this leader has a quorum, or if the peer responds to a call that does not reset its election timer.
     ///
     /// Without a quorum, openraft alternates between silence and phases of heartbeats. If the leader can send but not
@@ -284,67 +262,11 @@ impl RaftNetworkV2<Types> for Link {
 
     async fn append_entries(
         &mut self,
-        mut request: AppendEntriesRequest<Types>,
+        request: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
-        let (timeout, replicates) = (self.timeout(&option), !request.entries.is_empty());
-        let is_silent = self.answered.elapsed() >= self.network.0.timers.election_max;
-        if is_silent && self.purpose == Purpose::Log {
-            self.network.wait_for_quorum(self.answered, timeout).await?;
-        }
-        if is_silent && self.purpose == Purpose::Heartbeat {
-            self.check_responses_arrive(timeout).await?;
-        }
-        // The response then acknowledges only these entries, and openraft sends the others again.
-        let mut entries: Vec<Bytes> = request.entries.iter().map(codec::encode_entry).collect();
-        entries.truncate(self.batch_size.count(entries.iter().map(Bytes::len)));
-        request.entries.truncate(entries.len());
-        let bytes = entries.iter().map(Bytes::len).sum();
-        let call = pb::AppendRequest {
-            header: self.header.clone(),
-            vote: Some(to_vote(&request.vote)),
-            prev: request.prev_log_id.as_ref().map(to_log_id),
-            entries,
-            leader_commit: request.leader_commit.as_ref().map(to_log_id),
-        };
-        let links = self.network.0.peers.links();
-        if self.small_packets != links.needs_small_packets(self.id) {
-            self.small_packets = !self.small_packets;
-            self.append_stream.close();
-        }
-        let sent = async {
-            let client = || self.network.client(self.id, &self.peer, self.purpose);
-            let answer = tokio::select! {
-                biased;
-                answer = self.append_stream.append(client, call) => answer,
-                () = links.await_small_packets(self.id), if replicates && !self.small_packets => {
-                    Err(Status::unavailable("large packets are lost"))
-                }
-            };
-            if replicates {
-                self.network.0.refusals.note(self.id, &answer);
-            }
-            answer
-        };
-        let began = Instant::now();
-        let answer = within(timeout + transfer_time(bytes), sent).await;
-        if replicates {
-            self.adapt(bytes, began.elapsed(), &answer);
-        }
-        let answer = answer?;
-        self.answered = Instant::now();
-        let appended = message::appended(&request, &answer).map_err(malformed_response)?;
-        let Inner { raft, reverts, .. } = &*self.network.0;
-        match (raft.get(), answer.result) {
-            (Some(raft), Some(Answer::Success(_))) => reverts.note_success(raft, self.id, replicates).await,
-            (Some(raft), Some(Answer::Conflict(conflict)))
-                if !reverts.accepts_conflict(raft, self.id, &request, conflict.log_lost).await =>
-            {
-                return Err(unreachable("the peer was rolled back, and cannot be repaired yet"));
-            }
-            _ => {}
-        }
-        Ok(appended)
+        let mut results = RaftNetworkV2::stream_append(self, stream::iter([request]), option).await?;
+        results.next().await.expect("the first request has a result")
     }
 
     fn stream_append<'s, S>(
@@ -355,7 +277,8 @@ impl RaftNetworkV2<Types> for Link {
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
-        stream_append_sequential(self, coalesce_commits(appends), option)
+        let timeout = self.timeout(&option);
+        Box::pin(async move { Ok(pipeline::replicate(self, Box::pin(appends), timeout)) })
     }
 
     async fn vote(
@@ -430,7 +353,16 @@ async fn within<T>(
     timeout: Duration,
     call: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, RPCError<Types>> {
-    match tokio::time::timeout(timeout, call).await {
+    within_since(Instant::now(), timeout, call).await
+}
+
+/// Like [`within`], for a timeout that has begun at `start`.
+async fn within_since<T>(
+    start: Instant,
+    timeout: Duration,
+    call: impl Future<Output = Result<tonic::Response<T>, Status>>,
+) -> Result<T, RPCError<Types>> {
+    match tokio::time::timeout_at(start + timeout, call).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(unreachable(status)),
         Err(_) => {

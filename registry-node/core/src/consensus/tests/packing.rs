@@ -69,7 +69,7 @@ async fn a_proposal_that_is_too_large_is_refused() {
 /// Entries are pipelined to overlap disk and network latency. Proposals that arrive while the pipeline is full share
 /// the next entry.
 #[tokio::test(start_paused = true)]
-async fn at_most_four_entries_are_in_flight() {
+async fn at_most_eight_entries_are_in_flight() {
     const PROPOSALS: u64 = 12;
     let trio = Trio::start().await;
     let leader = trio.leader().await;
@@ -85,14 +85,14 @@ async fn at_most_four_entries_are_in_flight() {
         sleep(Duration::from_millis(1)).await;
     }
     assert!(answers.is_empty(), "an entry was committed too early for this test");
-    assert_eq!(entries(), 4);
+    assert_eq!(entries(), 8);
     drop(replies);
     let mut outcomes = Vec::new();
     while let Some((_, outcome)) = answers.recv().await {
         outcomes.push(outcome);
     }
     assert!(outcomes.len() as u64 == PROPOSALS && outcomes.iter().all(Result::is_ok), "{outcomes:?}");
-    assert_eq!(entries(), 5, "the queued proposals were not batched");
+    assert_eq!(entries(), 9, "the queued proposals were not batched");
 }
 
 /// A follower forwards its queued proposals to the leader in a few calls.

@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::{StreamExt, future::join_all};
+use futures_util::{FutureExt, StreamExt, future::join_all};
 use http_body_util::{BodyStream, StreamBody};
 use proto::raft::v1 as pb;
 use registry_catalog::{Command, Effect, FEATURE_LEVEL, InstanceId, Proposal, Provenance, ServiceName, Spec};
@@ -412,11 +412,14 @@ struct StreamPath {
 impl StreamPath {
     /// Wraps the request stream if `there` is true, and the response stream otherwise.
     fn crossed(self, body: Body, there: bool) -> Body {
-        let frames = BodyStream::new(body).then(move |frame| {
+        let net = self.net.clone();
+        let travel =
+            move |frame| tokio::time::sleep(net.lock().expect("mutex poisoned").delay).map(|()| frame);
+        let frames = BodyStream::new(body).map(travel).boxed().buffered(64).then(move |frame| {
             let way = self.clone();
             async move {
                 let data = frame.as_ref().ok().and_then(|frame| frame.data_ref()).filter(|_| there);
-                tokio::time::sleep(way.delay(data.map_or(0, |data| data.len() as u64))).await;
+                tokio::time::sleep(way.transfer_time(data.map_or(0, |data| data.len() as u64))).await;
                 let (cut, lost) = way.noted(there);
                 match () {
                     () if cut => Err(tonic::Status::unavailable("the connection broke")),
@@ -428,13 +431,13 @@ impl StreamPath {
         Body::new(StreamBody::new(Box::pin(frames)))
     }
 
-    /// Returns how long a message takes that carries `bytes` to the called node.
-    fn delay(&self, bytes: u64) -> Duration {
+    /// Returns how long a message that carries `bytes` to the called node occupies the link.
+    fn transfer_time(&self, bytes: u64) -> Duration {
         let mut net = self.net.lock().expect("mutex poisoned");
         let to = net.services.get(&self.url).map(|(to, _)| *to);
-        let Some((_, speed)) = net.throttled.filter(|(id, _)| Some(*id) == to) else { return net.delay };
+        let Some((_, speed)) = net.throttled.filter(|(id, _)| Some(*id) == to) else { return Duration::ZERO };
         net.throttled_bytes += bytes;
-        net.delay + Duration::from_millis(1_000 * bytes / speed)
+        Duration::from_millis(1_000 * bytes / speed)
     }
 
     /// Records a message. Returns whether the connection is cut, and whether the message is lost.

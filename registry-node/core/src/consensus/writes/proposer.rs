@@ -26,7 +26,7 @@ const BATCH_BYTES_MAX: usize = 60 << 10;
 /// Maximum size of a proposal: a record of 16 KiB, its provenance and a margin.
 const PROPOSAL_BYTES_MAX: usize = 30 << 10;
 /// Maximum entries in flight: enough to overlap disk and network I/O, and few enough that batches form.
-const IN_FLIGHT: usize = 4;
+const IN_FLIGHT: usize = 8;
 /// Maximum queued proposals. Further proposals are rejected.
 const QUEUE: usize = 16 << 10;
 
