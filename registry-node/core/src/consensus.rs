@@ -105,6 +105,11 @@ impl Consensus {
         self.0.node.timers().election_max
     }
 
+    /// Sleeps for at most `interval`. The periodic jobs of a node use this, so that they wake it at the same times.
+    pub fn tick(&self, interval: Duration) -> tokio::time::Sleep {
+        self.0.node.tick(interval)
+    }
+
     /// Spawns a background task that the node waits for at shutdown.
     pub(crate) fn spawn(&self, task: impl Future<Output: Send + 'static> + Send + 'static) {
         self.0.node.spawn(task);

@@ -34,7 +34,7 @@ use registry_deploys::{
     traffic::TrafficLog,
 };
 use registry_envelope as envelope;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use self::{latency::Observed, readers::Readers, relay::Relay};
 pub(crate) use self::{
@@ -262,14 +262,14 @@ impl Coordinator {
         let inner = &*self.0;
         let watch = async {
             loop {
-                sleep(TICK).await;
+                inner.consensus.tick(TICK).await;
                 inner.tick();
             }
         };
         // A slow commit must not delay the ticks, because that would look like a stall.
         let roster = async {
             loop {
-                sleep(5 * TICK).await;
+                inner.consensus.tick(5 * TICK).await;
                 inner.keep_roster().await;
             }
         };
@@ -306,7 +306,7 @@ impl Inner {
                 observed: Observed::default(),
                 engine: Engine::default(),
                 relay: Relay::new(number, Instant::now()),
-                traffic: TrafficLog::new(now, Cause::default().now().at_ms),
+                traffic: TrafficLog::new(catalog, now, Cause::default().now().at_ms),
             });
             let before = term.tracker.version();
             term.tracker.sync(catalog, now);

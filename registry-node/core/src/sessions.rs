@@ -90,7 +90,7 @@ impl SessionKeeper {
         let time = async {
             let mut stalls = StallDetector::new(Instant::now());
             loop {
-                sleep(TICK).await;
+                self.consensus.tick(TICK).await;
                 self.tick(&mut stalls);
                 if self.consensus.check_serving().is_err() || self.consensus.is_out_of_contact() {
                     self.watchable.wake_key_waiters();
@@ -100,7 +100,7 @@ impl SessionKeeper {
         // A slow commit must not delay the ticks, because that would look like a stall.
         let expire = async {
             loop {
-                sleep(TICK).await;
+                self.consensus.tick(TICK).await;
                 // Orphans go first, so that an expiry cannot hand a lock to one of them.
                 let orphans = self.end_orphans(audit.get()).await;
                 match orphans.and(self.expire(audit.get()).await).and(self.record_remaining().await) {

@@ -15,7 +15,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use registry_catalog::{InstanceId, ServiceName, Spec};
+use registry_catalog::{Catalog, InstanceId, ServiceName, Spec, tables::Table};
 
 use self::window::{History, Window};
 pub use self::{
@@ -37,6 +37,18 @@ pub const SAMPLES_MAX: usize = 1_000;
 /// How long a participant's last batch number is kept. Batches older than [`WINDOW`] are ignored, so that is enough to
 /// recognise every repetition.
 const BATCH_MEMORY: Duration = Duration::from_secs(3 * WINDOW.as_secs());
+
+/// A service is quiet if it has had no request for this long.
+const QUIET_AFTER: Duration = Duration::from_mins(10);
+
+/// What a running deploy learns about the requests of its service.
+#[derive(Debug, Default)]
+pub struct Recent {
+    /// The counts since it last asked.
+    pub samples: Vec<Sample>,
+    /// Whether the service is known to have had no request for ten minutes.
+    pub is_quiet: bool,
+}
 
 /// Whether an instance has lately completed a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,6 +73,8 @@ pub struct TrafficLog {
     instance_count: usize,
     /// When a limit last excluded a sample.
     full_at: Option<Instant>,
+    /// Whether services may have had requests before `started`, which an earlier leader has counted.
+    lacks_past: bool,
     /// The step in which old counts were last dropped.
     swept: u32,
     /// The counts that [`TrafficLog::take`] has not returned yet, by instance and version.
@@ -70,6 +84,7 @@ pub struct TrafficLog {
 #[derive(Debug)]
 struct Service {
     first_seen: Instant,
+    last_seen: Instant,
     versions: BTreeMap<String, Version>,
 }
 
@@ -83,7 +98,7 @@ struct Version {
 
 impl TrafficLog {
     /// Creates an empty record. `now_ms` is `now` in Unix time.
-    pub fn new(now: Instant, now_ms: u64) -> TrafficLog {
+    pub fn new(catalog: &Catalog, now: Instant, now_ms: u64) -> TrafficLog {
         TrafficLog {
             started: now,
             started_ms: now_ms,
@@ -92,6 +107,7 @@ impl TrafficLog {
             version_count: 0,
             instance_count: 0,
             full_at: None,
+            lacks_past: !catalog.is_empty() || !catalog.table(Table::Deploys).is_empty(),
             swept: 0,
             subscriptions: BTreeMap::new(),
         }
@@ -129,8 +145,9 @@ impl TrafficLog {
             self.version_count += 1;
         }
         let step = self.step_at(at);
-        let new = || Service { first_seen: at, versions: BTreeMap::new() };
+        let new = || Service { first_seen: at, last_seen: at, versions: BTreeMap::new() };
         let service = self.services.entry(service.clone()).or_insert_with(new);
+        service.last_seen = service.last_seen.max(at);
         let version = service.versions.entry(version.clone()).or_default();
         version.total += counts.total();
         version.history.recent.add(step, counts);
@@ -175,6 +192,13 @@ impl TrafficLog {
             _ if now < self.started + period => Activity::Unknown,
             _ => Activity::None,
         }
+    }
+
+    /// Returns whether `service` is known to have had no request for ten minutes.
+    pub fn is_quiet(&self, service: &ServiceName, now: Instant) -> bool {
+        let last_seen = self.services.get(service).map(|service| service.last_seen);
+        let last_possible = last_seen.max(self.full_at).max(self.lacks_past.then_some(self.started));
+        last_possible.is_none_or(|at| now >= at + QUIET_AFTER)
     }
 
     fn step_at(&self, at: Instant) -> u32 {

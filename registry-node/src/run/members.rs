@@ -3,7 +3,7 @@
 use std::{env, time::Duration};
 
 use registry_core::consensus::{Consensus, LeaderState};
-use tokio::{fs, time::sleep};
+use tokio::fs;
 use tracing::warn;
 
 /// The file in the unit's runtime directory that `flux-refresh.path` waits for.
@@ -17,7 +17,7 @@ pub async fn mark_changes(consensus: Consensus, id: u64) {
     let Some(marker) = directory.map(|directory| directory.join(MARKER)) else { return };
     let mut known = Vec::new();
     loop {
-        sleep(INTERVAL).await;
+        consensus.tick(INTERVAL).await;
         let members = Vec::from_iter(consensus.members().into_iter().map(|member| (member.id, member.rest)));
         if consensus.leader_state() == LeaderState::Nowhere || members.iter().all(|(member, _)| *member != id)
         {

@@ -15,10 +15,7 @@ use std::{
 
 use openraft::async_runtime::watch::WatchReceiver;
 use registry_storage::Store;
-use tokio::{
-    task::JoinHandle,
-    time::{Instant, sleep},
-};
+use tokio::{task::JoinHandle, time::Instant};
 use tracing::{info, warn};
 
 use super::{
@@ -204,7 +201,7 @@ impl Health {
                 handovers.push_back(Instant::now());
                 self.hand_over(to, stall).await;
             }
-            sleep(TICK).await;
+            self.node.tick(TICK).await;
         }
         probes.values().for_each(JoinHandle::abort);
     }

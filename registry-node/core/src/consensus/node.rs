@@ -158,6 +158,13 @@ impl Node {
         &self.quarantine
     }
 
+    /// Sleeps until the next multiple of `interval` since the start.
+    pub fn tick(&self, interval: Duration) -> tokio::time::Sleep {
+        let now = Instant::now();
+        let passed = Duration::from_nanos(((now - self.started).as_nanos() % interval.as_nanos()) as u64);
+        tokio::time::sleep_until(now + (interval - passed))
+    }
+
     pub fn uptime(&self) -> Duration {
         self.started.elapsed()
     }

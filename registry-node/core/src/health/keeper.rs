@@ -17,7 +17,7 @@ use registry_catalog::{
 use serde_json::json;
 use tokio::{
     sync::oneshot,
-    time::{Instant, sleep, timeout},
+    time::{Instant, timeout},
 };
 use tokio_util::sync::CancellationToken;
 use tracing::{info, warn};
@@ -189,7 +189,7 @@ impl CheckKeeper {
         let _stop = inner.stop.drop_guard_ref();
         let mut stalls = StallDetector::new(Instant::now());
         loop {
-            sleep(TICK).await;
+            inner.consensus.tick(TICK).await;
             let now = Instant::now();
             let confirmed = inner.consensus.confirmed_term();
             let Some((term, late)) = stalls.tick(now, confirmed, || inner.clear_if_not_leader()) else {

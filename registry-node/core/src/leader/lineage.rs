@@ -63,7 +63,7 @@ impl Inner {
         let (mut begun, mut steps) = (None, ClockSteps::default());
         loop {
             let before = real_time();
-            sleep(TICK).await;
+            self.consensus.tick(TICK).await;
             let slept = before.zip(real_time()).map(|(before, after)| before.abs_diff(after));
             if steps.is_due(slept.unwrap_or_default(), Instant::now()) {
                 begun = None;

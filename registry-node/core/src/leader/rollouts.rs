@@ -8,7 +8,10 @@ use registry_catalog::{
     Command, Outcome, Proposal, Provenance, Refusal, ServiceName,
     tables::{KEY_SEPARATOR, RowChange, RowWrite, Table},
 };
-use registry_deploys::engine::{Deploy, FollowerReport, Progress, Request, Transition};
+use registry_deploys::{
+    engine::{Deploy, FollowerReport, Progress, Request, Transition},
+    traffic::Recent,
+};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -43,17 +46,18 @@ impl Inner {
             });
             let end = |write| self.write_placement(write, "registry", "its supervisor is silent");
             join_all(expired.into_iter().flatten().map(end)).await;
-            sleep(if is_idle { TICK } else { BUSY_TICK }).await;
+            self.consensus.tick(if is_idle { TICK } else { BUSY_TICK }).await;
         }
     }
 
     fn due_transitions(&self, term: u64, at_ms: u64) -> Result<(Vec<Transition>, bool), Error> {
         self.look(term, |Term { tracker, traffic, engine, .. }, catalog| {
-            let samples = |service: &ServiceName| {
+            let now = Instant::now().into_std();
+            let recent = |service: &ServiceName| {
                 traffic.subscribe(service);
-                traffic.take(service)
+                Recent { samples: traffic.take(service), is_quiet: traffic.is_quiet(service, now) }
             };
-            let transitions = engine.tick((catalog, tracker), samples, (Instant::now().into_std(), at_ms));
+            let transitions = engine.tick((catalog, tracker), recent, (now, at_ms));
             traffic.retain_subscriptions(|service| engine.is_running(service));
             (transitions, engine.is_idle())
         })

@@ -229,7 +229,7 @@ impl LeaseKeeper {
         let mut stalls = StallDetector::new(Instant::now());
         let mut expiring: Option<BoxFuture<'_, ()>> = None;
         loop {
-            let tick = tokio::time::sleep(TICK);
+            let tick = inner.consensus.tick(TICK);
             tokio::pin!(tick);
             while let Some(expiry) = &mut expiring {
                 tokio::select! {

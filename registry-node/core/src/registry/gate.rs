@@ -8,7 +8,7 @@ use std::{
 
 use tokio::{
     sync::Mutex,
-    time::{Instant, sleep, sleep_until, timeout},
+    time::{Instant, sleep_until, timeout},
 };
 
 use super::{Client, Consistency, Core, Error, Header, NodeStatus, Registry};
@@ -137,7 +137,10 @@ impl Gate {
 async fn follow_tokens(gate: Weak<Inner>) {
     let mut last = None;
     loop {
-        sleep(TOKEN_CHECK_INTERVAL).await;
+        let Some(tick) = gate.upgrade().map(|gate| gate.core.consensus.tick(TOKEN_CHECK_INTERVAL)) else {
+            return;
+        };
+        tick.await;
         let Some(gate) = gate.upgrade() else { return };
         if gate.core.consensus.check_serving().is_err() {
             gate.core.watchable.wake_waiters();

@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     barriers::{State, Tracker},
-    traffic::Sample,
+    traffic::Recent,
 };
 
 /// The feature that a balancer reports if it counts requests and runs trials.
@@ -301,12 +301,12 @@ impl Engine {
         self.fleet(state, &rows.service).objection(deploy, &[State::Unreachable, State::Lost])
     }
 
-    /// Returns the transitions that are due. Call it several times a second. `samples` returns the counts of a service
-    /// since the last tick.
+    /// Returns the transitions that are due. Call it several times a second. `recent` describes the requests of a
+    /// service that has a running deploy.
     pub fn tick(
         &mut self,
         (catalog, tracker): (&Catalog, &Tracker),
-        mut samples: impl FnMut(&ServiceName) -> Vec<Sample>,
+        mut recent: impl FnMut(&ServiceName) -> Recent,
         (instant, at_ms): (Instant, u64),
     ) -> Vec<Transition> {
         let now = self.read_clock(instant);
@@ -324,8 +324,9 @@ impl Engine {
             self.standbys.extend(rows.versions.orders.standby().map(|_| (service.clone(), since)));
             let next = upkeep::step(rows, fleet, now - since).or_else(|| {
                 let hosts = survey(fleet, &rows.versions, rows.running()?);
-                let view = DeployView { fleet, hosts: &hosts, now, instant, at_ms };
-                run.step(rows, &view, &samples(service), unfit(tracker, rows))
+                let Recent { samples, is_quiet } = recent(service);
+                let view = DeployView { fleet, hosts: &hosts, is_quiet, now, instant, at_ms };
+                run.step(rows, &view, &samples, unfit(tracker, rows))
             });
             transitions.extend(next.map(|(name, rows)| Transition {
                 name,

@@ -340,6 +340,16 @@ impl Deploy {
         self.stops_all_first() || self.kind == DeployKind::Version && (self.workers || self.is_first())
     }
 
+    /// Returns whether only requests can tell anything in this stage's hold. The copies have kept running through the
+    /// trial by then, and the user has not asked for certain steps or times.
+    pub(super) fn holds_only_for_requests(&self) -> bool {
+        let default = DeployPlan::default();
+        (&self.plan.steps, self.plan.hold_ms) == (&default.steps, default.hold_ms)
+            && self.stage().phase == Phase::Steps
+            && !self.is_renewal()
+            && self.stages.iter().any(|stage| stage.phase == Phase::Trial)
+    }
+
     /// Returns the number of requests that the new version has had in the stages that have ended.
     pub(super) fn requests(&self) -> u64 {
         self.stages.iter().map(|stage| stage.new.attempts).sum()

@@ -417,8 +417,9 @@ impl RunningDeploy {
         if deploy.undoes > 0 {
             return Next::Apply(Decision::Advance);
         }
-        let hold =
+        let planned =
             if deploy.skips_holds { Duration::ZERO } else { Duration::from_millis(plan.hold_ms.into()) };
+        let hold = if view.is_quiet && deploy.holds_only_for_requests() { Duration::ZERO } else { planned };
         self.progress.hold_left = hold.saturating_sub(held);
         let (warm_up, inherited, now) = (&self.evidence.warm_up, self.inherited, view.now);
         let overtime = held.saturating_sub(hold);
@@ -462,7 +463,7 @@ impl RunningDeploy {
         // A follower that has joined late must not be left with the old version alone, nor with copies that are about to crash.
         let Some(host) = late else {
             let steady = view.now - self.last_incomplete;
-            self.progress.hold_left = hold.min(LATE_HOLD_MAX).saturating_sub(steady);
+            self.progress.hold_left = planned.min(LATE_HOLD_MAX).saturating_sub(steady);
             return if self.progress.hold_left.is_zero() {
                 Next::Apply(Decision::Advance)
             } else {

@@ -50,6 +50,7 @@ struct World {
     is_connected: bool,
     notices: Vec<EncodedNotice>,
     samples: Vec<Sample>,
+    is_quiet: bool,
 }
 
 #[derive(Default)]
@@ -103,6 +104,7 @@ impl World {
             is_connected: true,
             notices: Vec::new(),
             samples: Vec::new(),
+            is_quiet: false,
         };
         world.apply(Command::SetFeatureLevel { level });
         world.join_balancer("lb");
@@ -210,9 +212,12 @@ impl World {
             self.acknowledge();
         }
         self.tracker.tick(self.now);
-        let samples = |_: &ServiceName| std::mem::take(&mut self.samples);
+        let recent = |_: &ServiceName| crate::traffic::Recent {
+            samples: std::mem::take(&mut self.samples),
+            is_quiet: self.is_quiet,
+        };
         for Transition { writes, .. } in
-            self.engine.tick((&self.catalog, &self.tracker), samples, (self.now, self.seq))
+            self.engine.tick((&self.catalog, &self.tracker), recent, (self.now, self.seq))
         {
             let outcome = self.apply(Command::WriteRows { table: Table::Deploys, writes });
             assert!(matches!(outcome, Outcome::RowsWritten(_)), "{outcome:?}");

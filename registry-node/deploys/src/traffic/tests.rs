@@ -25,9 +25,8 @@ fn sample(id: &str, version: &str, attempts: u64, failures: u64) -> Sample {
 
 impl Leader {
     fn new(instances: &[(&str, &str)]) -> Leader {
-        let now = Instant::now();
-        let mut leader =
-            Leader { catalog: Catalog::default(), log: TrafficLog::new(now, 1_000), now, number: 0 };
+        let (catalog, now) = (Catalog::default(), Instant::now());
+        let mut leader = Leader { log: TrafficLog::new(&catalog, now, 1_000), catalog, now, number: 0 };
         for (id, version) in instances {
             let spec = Spec::new(InstanceId::new(id).unwrap(), web(), "http://h");
             let spec = Arc::new(Spec { version: (*version).into(), ..spec });
@@ -131,5 +130,20 @@ proptest! {
         prop_assert!((estimate / exact as f64 - 1.0).abs() < 0.07);
         let slower = micros.iter().filter(|&&micros| micros >= exact).count() as u64;
         prop_assert!(histogram.slower_than(Duration::from_micros(exact)) <= slower);
+    }
+}
+
+#[test]
+fn a_service_is_quiet_ten_minutes_after_its_last_request_or_a_change_of_the_leader() {
+    let mut leader = Leader::new(&[("a", "v1")]);
+    assert!(leader.log.is_quiet(&web(), leader.now), "the first leader has seen every request");
+    let new_leader = |leader: &mut Leader| leader.log = TrafficLog::new(&leader.catalog, leader.now, 0);
+    let request = |leader: &mut Leader| assert!(!leader.record(vec![sample("a", "v1", 1, 0)]));
+    for event in [request as fn(&mut Leader), request, new_leader] {
+        event(&mut leader);
+        leader.pass(QUIET_AFTER - STEP);
+        assert!(!leader.log.is_quiet(&web(), leader.now));
+        leader.pass(STEP);
+        assert!(leader.log.is_quiet(&web(), leader.now));
     }
 }

@@ -15,7 +15,6 @@ use registry_catalog::{
     tables::{RowWrite, Table},
 };
 use serde_json::json;
-use tokio::time::sleep;
 use tracing::{debug, info};
 
 use super::{
@@ -53,7 +52,7 @@ impl Gate {
         async move {
             let mut view = View::default();
             loop {
-                sleep(INTERVAL).await;
+                core.consensus.tick(INTERVAL).await;
                 core.watchable.read(|catalog| view.update(catalog));
                 // Followers need them too, because an election may depend on a node that has moved.
                 core.consensus.set_host_urls(view.nodes.iter().map(|(id, _, peer)| (*id, peer.clone())));

@@ -19,6 +19,8 @@ pub(super) const BARRIER_MAX: Duration = Duration::from_secs(120);
 pub(in crate::engine) struct DeployView<'a> {
     pub fleet: Fleet<'a>,
     pub hosts: &'a Hosts<'a>,
+    /// See [`Recent::is_quiet`](crate::traffic::Recent::is_quiet).
+    pub is_quiet: bool,
     /// The engine's clock, the tracker's, and Unix milliseconds.
     pub now: Duration,
     pub instant: Instant,

@@ -40,6 +40,29 @@ fn a_good_release_passes_each_stage_and_the_old_version_stops_last() {
 }
 
 #[test]
+fn a_quiet_service_has_one_hold_unless_requests_arrive_or_the_user_has_set_the_times() {
+    let holds = |plan: DeployPlan, request_at: Option<u32>| {
+        let (hold_ms, mut world) = (plan.hold_ms, deploying(&["a", "b"], plan));
+        let began = world.now;
+        world.is_quiet = true;
+        if let Some(share) = request_at {
+            world.reach(Phase::Steps, share);
+            world.is_quiet = false;
+        }
+        while world.latest().stage().phase != Phase::Done {
+            world.tick();
+            assert!(world.now < began + 200 * SECOND, "{:?}", world.latest());
+        }
+        assert_eq!(world.latest().outcome, Some(DeployOutcome::Promoted));
+        (world.now - began).as_millis() / u128::from(hold_ms)
+    };
+    assert_eq!(holds(DeployPlan::default(), None), 1);
+    assert_eq!(holds(DeployPlan::default(), Some(50)), 3);
+    assert_eq!(holds(DeployPlan { hold_ms: 30_000, ..DeployPlan::default() }, None), 4);
+    assert_eq!(holds(DeployPlan { steps: vec![50, 100], ..DeployPlan::default() }, None), 3);
+}
+
+#[test]
 fn no_copy_starts_before_the_balancers_have_the_shares() {
     let mut world = deploying(&["a"], plan());
     world.applies_settings = false;
