@@ -61,6 +61,8 @@ const STEP_INTERVAL: Duration = Duration::from_millis(500);
 /// A step examines every name. While all certificates are valid and nothing changes, the interval grows with their number.
 const IDLE_INTERVAL_PER_NAME: Duration = Duration::from_millis(2);
 const IDLE_INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// How often the file of sealing keys is checked for a change.
+const KEY_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The pause after a step or a save, as a multiple of its duration. Both grow with the number of names.
 const PAUSE_FACTOR: u32 = 20;
@@ -113,7 +115,8 @@ impl Acme {
         let metrics = AcmeMetrics::register(metrics);
         let Some(settings) = config.acme.clone() else { return Ok(None) };
         participant.report(|report| report.follow_table(Table::Certificates));
-        let key_file = Watched::load(KeyFile(settings.seal_key_file.clone())).map_err(anyhow::Error::msg)?;
+        let key_file = Watched::load(KeyFile(settings.seal_key_file.clone()), KEY_POLL_INTERVAL)
+            .map_err(anyhow::Error::msg)?;
         let tls = context::load_tls(&settings).map_err(anyhow::Error::msg)?;
         let context = Arc::new(Context {
             authority: rows::authority_id(&settings.directory),

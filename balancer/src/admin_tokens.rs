@@ -12,6 +12,11 @@ use tracing::{info, warn};
 /// The minimum length of a token. Failed attempts are not rate-limited, so a token must be too long to guess.
 const TOKEN_BYTES_MIN: usize = 16;
 
+/// How long a request waits for the file to be checked.
+const CHECK_TIMEOUT: Duration = Duration::from_millis(200);
+/// How often the file is checked without a request, so that the log shows a mistake in it.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
 type Hash = [u8; 32];
 
 /// The valid tokens.
@@ -22,12 +27,13 @@ struct TokenPath(PathBuf);
 impl AdminTokens {
     /// Reads the file. The error names the key, the file and the remedy, but never a token.
     pub fn load(path: &Path) -> Result<AdminTokens, String> {
-        Watched::load(TokenPath(path.to_owned())).map(AdminTokens)
+        Watched::load(TokenPath(path.to_owned()), POLL_INTERVAL).map(AdminTokens)
     }
 
-    /// Whether `token` is in the file. The time taken does not depend on how much of it is right. If the file has become
+    /// Whether `token` is in the file now. The time taken does not depend on how much of it is right. If the file has become
     /// unusable, its previous tokens stay valid.
-    pub fn accepts(&self, token: &[u8]) -> bool {
+    pub async fn accepts(&self, token: &[u8]) -> bool {
+        self.0.check(CHECK_TIMEOUT).await;
         let given: Hash = Sha256::digest(token).into();
         let difference =
             |hash: &Hash| hash.iter().zip(given).fold(0, |bits, (a, b)| black_box(bits | (a ^ b)));
@@ -38,7 +44,6 @@ impl AdminTokens {
 impl Source for TokenPath {
     type Value = Vec<Hash>;
     type Error = String;
-    const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
     fn files(&self) -> Vec<PathBuf> {
         vec![self.0.clone()]

@@ -11,6 +11,9 @@ use flux_input::watch::{Source, Watched};
 use http::StatusCode;
 use tracing::{info, warn};
 
+/// How often the file is checked for a change.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
 const BUILT_IN: &str = include_str!("error_pages/built_in.html");
 
 /// The maximum size of one page.
@@ -102,7 +105,7 @@ pub struct Directory {
 impl Directory {
     /// Reads the pages. Fails if there is none.
     pub fn load(path: PathBuf) -> Result<Directory, String> {
-        let watched = Watched::load(Reader(path.clone()))?;
+        let watched = Watched::load(Reader(path.clone()), POLL_INTERVAL)?;
         if watched.get().is_empty() {
             return Err(format!("{} has no page; name the files like 404.html or 5xx.html", path.display()));
         }
@@ -131,8 +134,6 @@ fn read_page(path: &Path) -> Result<String, String> {
 impl Source for Reader {
     type Value = BTreeMap<String, String>;
     type Error = String;
-
-    const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
     fn files(&self) -> Vec<PathBuf> {
         file_names().map(|name| self.0.join(name)).collect()

@@ -5,7 +5,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use flux_client::certificates::seal_key_of;
@@ -122,7 +121,6 @@ pub struct KeyFile(pub PathBuf);
 impl Source for KeyFile {
     type Value = Keys;
     type Error = String;
-    const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
     fn files(&self) -> Vec<PathBuf> {
         vec![self.0.clone()]

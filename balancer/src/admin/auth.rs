@@ -17,10 +17,9 @@ pub const MISSING: &str =
 /// Middleware that responds with 401 unless the request has a valid token or none is required.
 pub async fn require_token(State(admin): State<Arc<Admin>>, request: Request, next: Next) -> Response {
     let Some(tokens) = &admin.tokens else { return next.run(request).await };
-    let token = bearer(request.headers());
-    let (challenge, detail) = match token.map(|token| tokens.accepts(token)) {
-        Some(true) => return next.run(request).await,
-        Some(false) => (
+    let (challenge, detail) = match bearer(request.headers()) {
+        Some(token) if tokens.accepts(token).await => return next.run(request).await,
+        Some(_) => (
             r#"Bearer error="invalid_token""#,
             "the token is not valid; use one from the balancer's adminTokenFile",
         ),

@@ -1,10 +1,11 @@
-//! Cheap, coarse timeouts. One task per worker checks all deadlines periodically.
+//! Cheap, coarse timeouts. One task per worker checks all deadlines periodically, and sleeps while none is set.
 //!
 //! A typical request sets about six deadlines and reaches none. A runtime timer would have to be registered and removed
 //! for each, whereas setting a deadline here is one store. Deadlines also start from the cached clock, which is as
 //! coarse as the check.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
+use std::future::poll_fn;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
@@ -31,6 +32,8 @@ pub struct Deadlines {
     slots: RefCell<Vec<Slot>>,
     /// Indexes of unused slots.
     free: RefCell<Vec<usize>>,
+    /// Wakes [`Deadlines::run`] while it sleeps.
+    sleeper: Cell<Option<Waker>>,
 }
 
 #[derive(Default)]
@@ -54,6 +57,7 @@ impl Deadlines {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
+            poll_fn(|cx| self.poll_any_set(cx)).await;
             ticks.tick().await;
             let (now, begun) = (clock::refresh(), tokio::time::Instant::now());
             for some in self.wakers(|slot| slot.at.is_some_and(|at| at <= now)).chunks(WAKE_BATCH) {
@@ -63,6 +67,17 @@ impl Deadlines {
                 }
             }
         }
+    }
+
+    /// Ready if a deadline is set. Nothing refreshes the clock until then, so it is not cached meanwhile.
+    fn poll_any_set(&self, cx: &Context<'_>) -> Poll<()> {
+        let is_any_set = self.slots.borrow().iter().any(|slot| slot.at.is_some());
+        clock::set_cached(is_any_set);
+        if is_any_set {
+            return Poll::Ready(());
+        }
+        self.sleeper.set(Some(cx.waker().clone()));
+        Poll::Pending
     }
 
     /// Wakes all tasks, so that they notice a change in shared state.
@@ -88,6 +103,9 @@ impl Deadline {
         let at = at + TICK;
         if at <= clock::now() {
             return Poll::Ready(());
+        }
+        if let Some(sleeper) = self.deadlines.sleeper.take() {
+            sleeper.wake();
         }
         let mut slots = self.deadlines.slots.borrow_mut();
         let slot = &mut slots[self.slot];

@@ -15,6 +15,9 @@ use tracing::{error, info, warn};
 
 use super::htpasswd::{self, Htpasswd};
 
+/// How often the file is checked for a change.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
 /// How many wrong credentials are remembered, so that a client that keeps sending the same ones costs one check.
 const WRONG_MAX: usize = 1024;
 
@@ -135,7 +138,7 @@ pub struct UsersFile {
 impl UsersFile {
     /// Reads the file. A line that cannot be used locks out only its own user.
     pub fn load(path: PathBuf) -> Result<UsersFile, String> {
-        Ok(UsersFile { watched: Watched::load(Reader(path.clone()))?, path })
+        Ok(UsersFile { watched: Watched::load(Reader(path.clone()), POLL_INTERVAL)?, path })
     }
 
     /// Describes the lines that cannot be used, if there are any.
@@ -163,8 +166,6 @@ struct Reader(PathBuf);
 impl Source for Reader {
     type Value = Users;
     type Error = String;
-
-    const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
     fn files(&self) -> Vec<PathBuf> {
         vec![self.0.clone()]

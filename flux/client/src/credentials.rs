@@ -84,7 +84,7 @@ impl Sources {
     pub(crate) fn load(&self, needs_tls: bool) -> Result<Credentials, Error> {
         let token = match &self.token {
             None => Token::default(),
-            Some(TokenSource::File(path)) => Token::File(TokenFile::open(path)?),
+            Some(TokenSource::File(path)) => Token::File(TokenFile::open_for_calls(path)?),
             Some(TokenSource::Value(Secret(token))) => {
                 let invalid = |flaw| {
                     Error::invalid(format!(
@@ -111,7 +111,8 @@ impl Tls {
     fn load(sources: &Sources) -> Result<Tls, Error> {
         let identity = sources.certificate.clone().map(|(cert, key)| KeyFiles { cert, key });
         let settings = ClientSettings { ca: sources.ca_file.clone(), identity, alpn: Vec::new() };
-        let client = flux_tls::Client::load(settings).map_err(|error| Error::invalid(error.to_string()))?;
+        let client = flux_tls::Client::load_for_handshakes(settings)
+            .map_err(|error| Error::invalid(error.to_string()))?;
         Ok(Tls(Arc::new(client)))
     }
 }

@@ -103,6 +103,12 @@ impl Follower {
         self.error.borrow().clone()
     }
 
+    /// Returns a receiver of [`Follower::error`] that changes after each call. It is not part of the stable API.
+    #[doc(hidden)]
+    pub fn calls(&self) -> watch::Receiver<Option<Error>> {
+        self.error.clone()
+    }
+
     /// Reports all copies. Call it after each change of a copy and each new assignment: it also promises that no version
     /// will be started for an assignment before `acted_on`. Does not wait.
     pub fn report(&self, acted_on: &Assignment, copies: Vec<CopyReport>) {

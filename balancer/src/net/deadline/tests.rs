@@ -27,3 +27,26 @@ async fn simultaneous_timeouts_do_not_starve_other_tasks() {
     });
     tasks.run_until(other).await.unwrap();
 }
+
+#[tokio::test]
+async fn ticks_stop_without_a_deadline_and_start_again_with_one() {
+    let (tasks, deadlines) = (LocalSet::new(), Rc::<Deadlines>::default());
+    let (deadline, watched) = (deadlines.add(), deadlines.clone());
+    tasks.spawn_local(async move { deadlines.run().await });
+    let rounds = async {
+        for _ in 0..2 {
+            let sleeper = loop {
+                tokio::time::sleep(TICK).await;
+                if let Some(sleeper) = watched.sleeper.take() {
+                    break sleeper;
+                }
+            };
+            watched.sleeper.set(Some(sleeper));
+            let (before, at) = (Instant::now(), clock::now());
+            assert!(at >= before, "the clock must not stand still meanwhile");
+            poll_fn(|cx| deadline.poll(cx, at)).await;
+            deadline.clear();
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(30), tasks.run_until(rounds)).await.unwrap();
+}

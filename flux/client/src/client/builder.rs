@@ -106,7 +106,7 @@ impl Builder {
     }
 
     /// Like [`Builder::token`], with the token in a [file](crate::TokenFile). The client notices a new token within
-    /// 100 ms, and reads the file again before it reports a denial.
+    /// 2 s, and reads the file again before it reports a denial.
     pub fn token_file(mut self, path: impl Into<PathBuf>) -> Builder {
         self.credentials.token = Some(TokenSource::File(path.into()));
         self

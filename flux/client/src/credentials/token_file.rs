@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use flux_input::token;
 use flux_input::watch::{Source, Watched};
-use tokio::sync::oneshot;
 
 use super::{Bearer, checked};
 use crate::Error;
@@ -15,6 +14,11 @@ use crate::log::{info, warn};
 
 /// How long a denied request waits for the file to be checked. Only a stalled disk takes this long.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How often the file is checked for [`TokenFile::current`].
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// The same for a client, which also checks it after each denial.
+const POLL_INTERVAL_FOR_CALLS: Duration = Duration::from_secs(2);
 
 /// A token in a file that may be rotated.
 ///
@@ -39,7 +43,13 @@ impl TokenFile {
     /// never quotes the file's contents.
     pub fn open(path: impl Into<PathBuf>) -> Result<TokenFile, Error> {
         let path = path.into();
-        Ok(TokenFile { watched: Watched::load(TokenPath(path.clone()))?, path })
+        Ok(TokenFile { watched: Watched::load(TokenPath(path.clone()), POLL_INTERVAL)?, path })
+    }
+
+    /// Like [`TokenFile::open`], for a caller that uses [`TokenFile::check`] after a denial.
+    pub(super) fn open_for_calls(path: &Path) -> Result<TokenFile, Error> {
+        let watched = Watched::load(TokenPath(path.to_owned()), POLL_INTERVAL_FOR_CALLS)?;
+        Ok(TokenFile { watched, path: path.to_owned() })
     }
 
     /// Returns the token. A change to the file takes effect within 100 ms.
@@ -59,9 +69,7 @@ impl TokenFile {
 
     /// Waits until the file has been checked for a change.
     pub(super) async fn check(&self) {
-        let (done, checked) = oneshot::channel();
-        self.watched.poll_then(move || done.send(()).unwrap_or_default());
-        let _ = tokio::time::timeout(CHECK_TIMEOUT, checked).await;
+        self.watched.check(CHECK_TIMEOUT).await;
     }
 }
 
@@ -74,7 +82,6 @@ impl fmt::Debug for TokenFile {
 impl Source for TokenPath {
     type Value = (Arc<str>, Bearer);
     type Error = Error;
-    const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
     fn files(&self) -> Vec<PathBuf> {
         vec![self.0.clone()]

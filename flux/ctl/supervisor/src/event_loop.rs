@@ -42,7 +42,8 @@ use crate::state::files::{Memory, Remembered};
 use crate::state::inheritance::{Inheritance, Process};
 use crate::state::slot::Slot;
 
-/// The longest pause between two looks at the registry's errors and at the slots.
+/// The longest pause during a start, a reload or a handover. Otherwise each call to the registry ends a pause, and the loop
+/// then looks at its error and at the slots.
 const TICK: Duration = Duration::from_secs(1);
 
 /// How long the exit waits for the registry to learn of it. Otherwise a deploy would wait for this host to vanish.
@@ -164,6 +165,7 @@ impl Supervisor<'_, '_> {
     /// Returns when `run` must exit: with an exit code, unless it was asked to.
     async fn supervise(&mut self, events: &mut Events, requests: &mut mpsc::Receiver<Request>) -> Option<u8> {
         let (stop, mut extension) = (self.stop.clone(), pin!(systemd::keep_waiting()));
+        let mut calls = self.follower.calls();
         while !stop.is_cancelled() {
             let now = Instant::now();
             if self.act(now).is_break() {
@@ -174,10 +176,11 @@ impl Supervisor<'_, '_> {
             if self.advance_reload() {
                 continue;
             }
-            let pause = self.plan.wake_at(now).map_or(TICK, |at| TICK.min(at - now));
             // Each step of a start and of a reload has its own limit.
             let is_systemd_waiting = self.reload.is_some() || !self.readiness.has_started();
             let takes_requests = !is_systemd_waiting && self.handover.is_none();
+            let due = self.plan.wake_at(now).map(|at| at - now);
+            let pause = due.into_iter().chain((!takes_requests).then_some(TICK)).min();
             tokio::select! {
                 biased;
                 () = stop.cancelled() => {}
@@ -194,7 +197,8 @@ impl Supervisor<'_, '_> {
                     }
                 },
                 never = &mut extension, if is_systemd_waiting => match never {},
-                () = sleep(pause) => self.warn_about_refusal(),
+                Ok(()) = calls.changed() => self.warn_about_refusal(),
+                () = sleep(pause.unwrap_or_default()), if pause.is_some() => {}
             }
         }
         None

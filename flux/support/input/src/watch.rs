@@ -5,7 +5,8 @@
 //!
 //! # Why not inotify
 //! Polling keeps working when a file is renamed or a symbolic link is swapped, as editors and Kubernetes do, and on
-//! network file systems.
+//! network file systems. A user also has only 128 instances of inotify. A value whose users can wait is therefore checked
+//! when it is needed, with [`Watched::check`], and rarely otherwise.
 
 mod files;
 mod poller;
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
+use tokio::sync::oneshot;
 
 pub use self::files::Files;
 pub use self::poller::Poller;
@@ -29,9 +31,6 @@ pub trait Source: Send + 'static {
     type Value: Send + Sync + 'static;
     /// Why they are unusable.
     type Error: Clone + PartialEq + Send + Sync + 'static;
-
-    /// How often the files are checked.
-    const POLL_INTERVAL: Duration;
 
     /// Returns the files whose changes cause a reload.
     fn files(&self) -> Vec<PathBuf>;
@@ -56,14 +55,14 @@ struct State<S: Source> {
 }
 
 impl<S: Source> Watched<S> {
-    /// Loads the value, and follows the files until the result is dropped.
-    pub fn load(source: S) -> Result<Self, S::Error> {
+    /// Loads the value, and checks the files every `interval` until the result is dropped.
+    pub fn load(source: S, interval: Duration) -> Result<Self, S::Error> {
         // First, so that a file that changes during loading is loaded again.
         let mut files = Files::new(source.files());
         let state: Arc<State<S>> =
             Arc::new(State { value: ArcSwap::from_pointee(source.load()?), failure: ArcSwapOption::empty() });
         let (shared, mut loaded_at) = (Arc::clone(&state), Instant::now());
-        let poller = Poller::start(S::POLL_INTERVAL, move || {
+        let poller = Poller::start(interval, move || {
             if files.have_changed()
                 || shared.failure.load().is_some() && loaded_at.elapsed() >= RETRY_INTERVAL
             {
@@ -84,9 +83,11 @@ impl<S: Source> Watched<S> {
         self.state.failure.load().as_deref().cloned()
     }
 
-    /// Checks the files at once. See [`Poller::poll_then`].
-    pub fn poll_then(&self, done: impl FnOnce() + Send + 'static) {
-        self.poller.poll_then(done);
+    /// Checks the files at once, and waits for that for at most `limit`. Only a stalled disk takes long.
+    pub async fn check(&self, limit: Duration) {
+        let (done, checked) = oneshot::channel();
+        self.poller.poll_then(move || done.send(()).unwrap_or_default());
+        let _ = tokio::time::timeout(limit, checked).await;
     }
 }
 

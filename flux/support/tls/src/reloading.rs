@@ -7,13 +7,16 @@ use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
 use flux_input::watch::{Source, Watched};
-use tokio::sync::oneshot;
 use tracing::{info, warn};
 
 use crate::Error;
 
 /// How long a handshake waits for the files to be checked. Only a stalled disk takes this long.
 const CHECK_TIMEOUT: Duration = Duration::from_millis(200);
+
+/// How often the files are checked for [`Reloading::config`], and how often if only handshakes use them.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL_FOR_HANDSHAKES: Duration = Duration::from_secs(30);
 
 /// When the certificates that were loaded from a file stop being valid.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,7 +58,6 @@ struct TlsSource<S>(S);
 impl<S: Settings> Source for TlsSource<S> {
     type Value = (Arc<S::Config>, Vec<Expiry>);
     type Error = Error;
-    const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
     fn files(&self) -> Vec<PathBuf> {
         self.0.files()
@@ -76,7 +78,15 @@ impl<S: Settings> Source for TlsSource<S> {
 impl<S: Settings> Reloading<S> {
     /// Reads the files. Fails if one is unusable, or if a certificate is expired or not yet valid.
     pub fn load(settings: S) -> Result<Self, Error> {
-        Ok(Reloading(ArcSwap::from_pointee(Watched::load(TlsSource(settings))?)))
+        Ok(Reloading(ArcSwap::from_pointee(Watched::load(TlsSource(settings), POLL_INTERVAL)?)))
+    }
+
+    /// Like [`Reloading::load`], for a caller that uses only [`Reloading::fresh_config`]. It leaves an idle process asleep.
+    pub fn load_for_handshakes(settings: S) -> Result<Self, Error> {
+        Ok(Reloading(ArcSwap::from_pointee(Watched::load(
+            TlsSource(settings),
+            POLL_INTERVAL_FOR_HANDSHAKES,
+        )?)))
     }
 
     /// Returns the configuration in use. The files are checked four times a second.
@@ -86,9 +96,7 @@ impl<S: Settings> Reloading<S> {
 
     /// Returns the configuration for a new connection, once the files have been checked or 200 ms have passed.
     pub async fn fresh_config(&self) -> Arc<S::Config> {
-        let (done, checked) = oneshot::channel();
-        self.0.load().poll_then(move || done.send(()).unwrap_or_default());
-        let _ = tokio::time::timeout(CHECK_TIMEOUT, checked).await;
+        self.0.load_full().check(CHECK_TIMEOUT).await;
         self.config()
     }
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use flux_client::internal::retry_pause;
 use flux_session::Session;
 use proto::registry::v1::ServeLogsRequest;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use super::store::Store;
 
 /// How long the registry holds a call.
 const HOLD_MS: u32 = 5_000;
-/// The pause before each call, which limits the work that readers can cause.
+/// The pause before each call, unless the last one was held. It limits the work that readers can cause.
 const CALL_GAP: Duration = Duration::from_millis(10);
 /// The pause after a refusal, such as that of an older registry.
 const REFUSAL_GAP: Duration = Duration::from_secs(5);
@@ -24,10 +24,11 @@ pub(super) async fn serve(session: &Session<'_>, store: &Store, service: &str, h
     let mut next: Option<ServeLogsRequest> = None;
     let mut failures = 0u32;
     loop {
+        let began = Instant::now();
         let result = session.call(next.take().unwrap_or_else(|| idle.clone())).await;
         failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
         let gap = match result {
-            Ok(answer) if answer.value.query_id == 0 => CALL_GAP,
+            Ok(answer) if answer.value.query_id == 0 => CALL_GAP.saturating_sub(began.elapsed()),
             Ok(answer) => {
                 let (query, request) = (answer.value, next.insert(idle.clone()));
                 (request.query_id, request.page) =
@@ -38,6 +39,8 @@ pub(super) async fn serve(session: &Session<'_>, store: &Store, service: &str, h
             Err(error) if error.is_retryable() => retry_pause(failures),
             Err(_) => REFUSAL_GAP,
         };
-        sleep(gap).await;
+        if !gap.is_zero() {
+            sleep(gap).await;
+        }
     }
 }

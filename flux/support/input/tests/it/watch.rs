@@ -20,7 +20,6 @@ struct Number {
 impl Source for Number {
     type Value = u32;
     type Error = String;
-    const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
     fn files(&self) -> Vec<PathBuf> {
         vec![self.path.clone()]
@@ -40,8 +39,8 @@ impl Source for Number {
     }
 }
 
-#[test]
-fn value_follows_its_file_and_readers_never_wait_for_it() {
+#[tokio::test]
+async fn value_follows_its_file_and_readers_never_wait_for_it() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("number");
     let replace = |text: &str| {
@@ -50,25 +49,23 @@ fn value_follows_its_file_and_readers_never_wait_for_it() {
     };
     replace("1");
     let ((reports, reported), (stall, resume)) = (mpsc::channel(), mpsc::channel());
-    let watched = Watched::load(Number { path: path.clone(), reports, resume }).unwrap();
-    let poll = || {
-        let (done, polled) = mpsc::channel();
-        watched.poll_then(move || done.send(()).unwrap());
-        polled.recv_timeout(DEADLINE).unwrap();
-    };
+    let watched =
+        Watched::load(Number { path: path.clone(), reports, resume }, Duration::from_millis(10)).unwrap();
 
     replace("2");
     assert_eq!(reported.recv_timeout(DEADLINE), Ok(Ok(2)));
     for text in ["x", "y"] {
         replace(text);
-        poll();
+        watched.check(DEADLINE).await;
     }
     assert_eq!((*watched.get(), watched.failure()), (2, Some("no number".to_owned())));
     assert_eq!(reported.try_iter().filter(Result::is_err).count(), 1, "an error is reported once");
 
     replace("0");
     assert_eq!(reported.recv_timeout(DEADLINE), Ok(Err("stalled".to_owned())));
-    (0..1_000).for_each(|_| watched.poll_then(|| ()));
+    for _ in 0..1_000 {
+        watched.check(Duration::ZERO).await;
+    }
     assert_eq!(*watched.get(), 2);
     drop(watched);
     drop(stall);
