@@ -121,6 +121,7 @@ benchmark_smoke_tests() {
     local path
     path=$(cluster/bench/peers balancer):$PATH
     PATH=$path "$bin/cluster" bench balancer --rounds 1 --window-ms 100 --resting 1000 --require-peers
+    "$bin/cluster" bench idle --services 2 --rounds 1 --seconds 1
     "$bin/cluster" bench routes --changes 10 --rounds 1
     "$bin/cluster" bench sick --only errors,hang --seconds 2 --warm-up-seconds 1 --recovery-seconds 1
 }

@@ -8,7 +8,7 @@ use std::{
     io::{BufRead as _, BufReader},
     net::{Ipv4Addr, SocketAddr},
     path::Path,
-    process::{Child, Command, Stdio},
+    process::{Command, Stdio},
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -30,7 +30,8 @@ use tokio::{io::AsyncReadExt as _, io::AsyncWriteExt as _, net::TcpStream};
 
 use crate::{
     balancer::baselines,
-    external, machine,
+    external::{self, Running},
+    machine,
     net::free_addresses,
     report::{Bound, Line, Report},
 };
@@ -92,19 +93,6 @@ impl Target {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         Ok(())
-    }
-}
-
-/// Ends a program when it is dropped.
-struct Running(Child);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        // Pebble's script ends its servers when its input closes.
-        if self.0.stdin.take().is_none() {
-            let _ = self.0.kill();
-        }
-        let _ = self.0.wait();
     }
 }
 

@@ -4,6 +4,7 @@
 mod watch;
 
 use std::{
+    net::{Ipv4Addr, SocketAddr},
     path::Path,
     process::{Child, Command, Stdio},
     time::{Duration, Instant},
@@ -20,6 +21,7 @@ use super::{
     load::Caller,
     machine,
     net::{connect, free_port},
+    relay,
 };
 
 /// Time for the nodes to elect a leader.
@@ -51,10 +53,14 @@ pub(crate) struct Etcd {
 }
 
 impl Etcd {
-    /// Starts three nodes on free ports and waits for a leader.
-    pub async fn launch(dir: &Path) -> Result<Self> {
+    /// Starts three nodes on free ports, with `round_trip` added between them, and waits for a leader.
+    pub async fn launch(dir: &Path, round_trip: Duration) -> Result<Self> {
         let ports: Vec<[u16; 2]> = (0..3).map(|_| Ok([free_port()?, free_port()?])).collect::<Result<_>>()?;
-        let peer = |n: usize| format!("http://127.0.0.1:{}", ports[n][1]);
+        let listener = |n: usize| SocketAddr::from((Ipv4Addr::LOCALHOST, ports[n][1]));
+        let advertise =
+            |n| if round_trip.is_zero() { Ok(listener(n)) } else { relay::start(listener(n), round_trip) };
+        let advertised = [advertise(0)?, advertise(1)?, advertise(2)?];
+        let peer = |n: usize| format!("http://{}", advertised[n]);
         let members = (0..3).map(|n| format!("e{n}={}", peer(n))).collect::<Vec<_>>().join(",");
         let clients: Vec<String> =
             ports.iter().map(|ports| format!("http://127.0.0.1:{}", ports[0])).collect();
@@ -65,7 +71,7 @@ impl Etcd {
                 ("--data-dir", dir.join(format!("e{n}")).display().to_string()),
                 ("--listen-client-urls", client.clone()),
                 ("--advertise-client-urls", client.clone()),
-                ("--listen-peer-urls", peer(n)),
+                ("--listen-peer-urls", format!("http://{}", listener(n))),
                 ("--initial-advertise-peer-urls", peer(n)),
                 ("--initial-cluster", members.clone()),
                 ("--initial-cluster-state", "new".into()),

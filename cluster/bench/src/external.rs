@@ -1,4 +1,4 @@
-//! Starts the third-party programs that serve as baselines.
+//! Starts programs that no `Cluster` owns, such as the baselines.
 
 use std::{
     fs::File,
@@ -9,7 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result};
 
-/// Starts a third-party program in its own process group, so that Ctrl-C reaches only this process. If `setpriv` is
+/// Starts a program in its own process group, so that Ctrl-C reaches only this process. If `setpriv` is
 /// installed, the kernel kills the program when this process dies.
 pub(crate) fn spawn(program: &str, args: Vec<String>, log: &Path) -> Result<Child> {
     let start = || {
@@ -23,6 +23,9 @@ pub(crate) fn spawn(program: &str, args: Vec<String>, log: &Path) -> Result<Chil
             }
             None => Command::new(program),
         };
+        for variable in cluster::internal::CLIENT_VARIABLES {
+            command.env_remove(variable);
+        }
         command
             .args(args)
             .stdin(Stdio::null())
@@ -32,4 +35,17 @@ pub(crate) fn spawn(program: &str, args: Vec<String>, log: &Path) -> Result<Chil
             .spawn()
     };
     start().with_context(|| format!("cannot start {program}"))
+}
+
+/// Ends a program when it is dropped.
+pub(crate) struct Running(pub Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // Pebble's script ends its servers when its input closes.
+        if self.0.stdin.take().is_none() {
+            let _ = self.0.kill();
+        }
+        let _ = self.0.wait();
+    }
 }

@@ -32,6 +32,14 @@ fn memory_mib(pid: i32, field: &str) -> f64 {
     line.and_then(|line| line.split_whitespace().next()?.parse::<f64>().ok()).unwrap_or(0.0) / 1_024.0
 }
 
+/// Returns how often the running threads of a process have gone to sleep.
+pub(crate) fn wake_ups(pid: i32) -> f64 {
+    let threads = std::fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let statuses = threads.filter_map(|thread| std::fs::read_to_string(thread.path().join("status")).ok());
+    let count = |line: &str| line.strip_prefix("voluntary_ctxt_switches:")?.trim().parse::<f64>().ok();
+    statuses.filter_map(|status| status.lines().find_map(count)).sum()
+}
+
 /// Returns the CPU time of a process and its running children.
 pub(crate) fn tree_cpu_time(pid: i32) -> Duration {
     cpu_time(pid) + children(pid).into_iter().map(cpu_time).sum::<Duration>()

@@ -8,11 +8,12 @@
 //! | `balancer` | Measures the balancer against HAProxy and nginx, also with sick instances, and the cost of stored routes |
 //! | `deploys` | Counts failed requests while a whole cluster is restarted and reconfigured |
 //! | `certificates` | Measures a balancer with many automatic certificates, against HAProxy |
+//! | `idle` | Measures hosts whose services get no requests |
 //! | `training` | Runs the workload for a profile-guided build |
 //! | `drains` | Times drain barriers, for `registry` and `deploys` |
 //! | `machine` | Reads CPU and memory usage from the kernel |
 //! | `servers` | Finds and runs `registry-node` and `balancer` |
-//! | `external`, `net` | Start third-party programs; find ports and open connections |
+//! | `external`, `net`, `relay` | Start programs; find ports and open connections; delay a connection |
 //! | `report` | Compares results with their bounds and formats them |
 
 // The unit tests belong to the system tier, so the quick tier compiles nothing for them.
@@ -25,10 +26,12 @@ mod deploys;
 mod drains;
 mod etcd;
 mod external;
+mod idle;
 mod load;
 mod machine;
 mod net;
 mod registry;
+mod relay;
 mod report;
 mod servers;
 mod training;
@@ -83,6 +86,8 @@ enum Bench {
     Routes(balancer::routes::Args),
     /// Measure what one slow, failing or hanging instance costs callers, against HAProxy and nginx if they are installed.
     Sick(balancer::sick::Args),
+    /// Measure the CPU time of three hosts whose services get no requests.
+    Idle(idle::Args),
 }
 
 impl Bench {
@@ -95,6 +100,7 @@ impl Bench {
             Self::Certificates(args) => Box::pin(certificates::run(args, note)).await,
             Self::Routes(args) => Box::pin(balancer::routes::run(args, note)).await,
             Self::Sick(args) => Box::pin(balancer::sick::run(args, note)).await,
+            Self::Idle(args) => Box::pin(idle::run(args, note)).await,
         }
     }
 
@@ -107,6 +113,7 @@ impl Bench {
             Self::Certificates(args) => args.check,
             Self::Routes(args) => args.check,
             Self::Sick(args) => args.check,
+            Self::Idle(args) => args.check,
         }
     }
 }

@@ -5,6 +5,7 @@
 //! section starts new nodes, so it inherits no state from another.
 
 mod consul;
+mod delay;
 mod delivery;
 mod fanout;
 mod heartbeats;
@@ -52,7 +53,7 @@ pub(crate) struct Args {
     /// Run the writes section only with these numbers of callers [default: 1,16,64,256].
     #[arg(long, value_delimiter = ',', value_name = "N", value_parser = writes::parse_callers)]
     callers: Vec<usize>,
-    /// In the writes section, also measure the nodes of this `cluster` executable, with the first log store.
+    /// In the writes and delay sections, also measure the nodes of this `cluster` executable, with the first log store.
     #[arg(long, value_name = "FILE", value_parser = servers::parse_executable)]
     versus: Option<PathBuf>,
     /// Number of rounds of each comparison. The result is their median.
@@ -120,6 +121,8 @@ enum Section {
     Keys,
     /// Memory, a new node, a restore and continuous large writes, with the key store full.
     Store,
+    /// Writes of keys compared with etcd, with round trips of 0, 2 and 10 ms between the nodes.
+    Delay,
 }
 
 impl Args {
@@ -145,6 +148,7 @@ impl Section {
             Self::Limits => limits::NAME,
             Self::Keys => keys::NAME,
             Self::Store => store::NAME,
+            Self::Delay => delay::NAME,
         }
     }
 
@@ -162,6 +166,7 @@ impl Section {
             Self::Limits => limits::estimate(run),
             Self::Keys => keys::estimate(run),
             Self::Store => store::estimate(run),
+            Self::Delay => delay::estimate(run),
         }
     }
 
@@ -179,6 +184,7 @@ impl Section {
             Self::Limits => limits::measure(run).await,
             Self::Keys => keys::measure(run).await,
             Self::Store => store::measure(run).await,
+            Self::Delay => delay::measure(run).await,
         }
     }
 }
@@ -327,7 +333,7 @@ impl Run<'_> {
     /// Launches a new three-node etcd cluster, if etcd is installed.
     async fn etcd(&self, name: &str) -> Result<Option<Etcd>> {
         match self.etcd_version.is_some() {
-            true => Etcd::launch(&self.dir.join(name)).await.map(Some),
+            true => Etcd::launch(&self.dir.join(name), Duration::ZERO).await.map(Some),
             false => Ok(None),
         }
     }

@@ -8,7 +8,6 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use flux::KeySelector;
 use futures_util::future::try_join_all;
-use proto::registry::v1::keys_client::KeysClient;
 use tokio::time::{Instant, sleep};
 
 use self::callers::{Operation, System};
@@ -19,7 +18,6 @@ use super::{
 use crate::{
     consul::Consul,
     load::closed_loop,
-    net::connect,
     report::{Bound, Line, median, with_unit},
 };
 
@@ -34,7 +32,7 @@ const UNARY: [(Operation, usize, f64, f64); 4] = [
     (Operation::Get, 1, 1.25, 1.8),
 ];
 /// The number of keys that are read and written at random.
-const KEYS: u64 = 1_000;
+pub(super) const KEYS: u64 = 1_000;
 const IDLE_WATCHES: usize = 10_000;
 /// The watches that are opened at a time.
 const WATCHES_STEP: usize = 100;
@@ -42,7 +40,7 @@ const WATCHES_STEP: usize = 100;
 const WATCHES_WITHIN: Duration = Duration::from_secs(30);
 
 /// A system's name and its figure in each round.
-type Samples = (&'static str, Vec<f64>);
+pub(super) type Samples = (&'static str, Vec<f64>);
 
 pub(super) fn estimate(run: &Run<'_>) -> Duration {
     (run.window().mul_f64(1.15) * 21 + Duration::from_secs(5)) * run.rounds() + Duration::from_secs(15)
@@ -57,9 +55,7 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
 }
 
 async fn compare(run: &mut Run<'_>, nodes: &Nodes, sdk: &System) -> Result<()> {
-    let leader = nodes.leader().await?.grpc;
-    let channels = try_join_all((0..run.connections()).map(|_| connect(&leader))).await?;
-    let mut systems = vec![System::Unary(channels.into_iter().map(KeysClient::new).collect()), sdk.clone()];
+    let mut systems = vec![System::unary(nodes, run.connections()).await?, sdk.clone()];
     let etcd = run.etcd("keys-etcd").await?;
     if let Some(etcd) = &etcd {
         systems.push(System::Etcd(etcd.clients(run.connections()).await?));
@@ -105,7 +101,7 @@ async fn compare(run: &mut Run<'_>, nodes: &Nodes, sdk: &System) -> Result<()> {
 }
 
 /// Measures each system once in each round. The order rotates, so that no system always runs first.
-async fn in_turns(
+pub(super) async fn in_turns(
     rounds: u32,
     systems: &[System],
     measure: impl AsyncFn(&System) -> Result<f64>,
@@ -119,13 +115,18 @@ async fn in_turns(
     Ok(samples)
 }
 
-async fn rate(system: &System, operation: Operation, callers: usize, window: Duration) -> Result<f64> {
+pub(super) async fn rate(
+    system: &System,
+    operation: Operation,
+    callers: usize,
+    window: Duration,
+) -> Result<f64> {
     let callers = system.callers(operation, callers).await?;
     Ok(closed_loop(callers, KEYS, window).await.require_success(system.name())?.rate())
 }
 
 /// Returns the ratio to the `better` baseline of each round, or the plain figure if there is no baseline.
-fn versus(
+pub(super) fn versus(
     what: &str,
     ours: &Samples,
     baselines: &[Samples],

@@ -16,7 +16,7 @@ use crate::{
     load::{Caller, explain},
     machine,
     net::{connect, connect_with, free_addresses},
-    servers,
+    relay, servers,
 };
 
 /// The size of an instance record, and of a value in etcd.
@@ -94,6 +94,35 @@ impl Nodes {
         let launch = |mut options: Options| {
             options.env.extend(other.map(servers::variable));
             Cluster::launch(options)
+        };
+        Self::launch_with(dir, log_store, launch).await
+    }
+
+    /// Like [`Nodes::launch_build`], with `round_trip` added between the nodes.
+    pub async fn launch_apart(
+        other: Option<&Path>,
+        dir: &Path,
+        log_store: &str,
+        round_trip: Duration,
+    ) -> Result<Self> {
+        let launch = async |mut options: Options| {
+            options.env.extend(other.map(servers::variable));
+            let mut specs = Cluster::plan(&options, options.dir.as_deref().unwrap_or(dir))?;
+            let mut relays = Vec::new();
+            for spec in specs.iter().filter(|_| !round_trip.is_zero()) {
+                let Kind::Node { id, peer, .. } = &spec.kind else { continue };
+                let peer =
+                    peer.trim_start_matches("http://").parse().expect("a planned URL has an IP address");
+                relays.push((*id, relay::start(peer, round_trip).expect("loopback has a free port")));
+            }
+            for (spec, (own, _)) in specs.iter_mut().zip(&relays) {
+                let others =
+                    relays.iter().filter(|(id, _)| id != own).map(|(id, relay)| format!("{id}={relay}"));
+                spec.set_flag("--peer-override", &others.collect::<Vec<_>>().join(","));
+            }
+            let cluster = Cluster::launch_specs(options, specs).await?;
+            cluster.wait_ready().await?;
+            Ok(cluster)
         };
         Self::launch_with(dir, log_store, launch).await
     }

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use anyhow::{Result, ensure};
+use futures_util::future::try_join_all;
 use proto::registry::v1::{self as pb, keys_client::KeysClient};
 use tonic::{Status, transport::Channel};
 
@@ -10,7 +11,8 @@ use crate::{
     consul::Http,
     etcd,
     load::Caller,
-    registry::nodes::{VALUE_BYTES, key, name},
+    net::connect,
+    registry::nodes::{Nodes, VALUE_BYTES, key, name},
 };
 
 /// A way to reach the leader of a cluster.
@@ -41,6 +43,14 @@ impl Operation {
 }
 
 impl System {
+    /// Opens `connections` connections to the leader, once it serves keys.
+    pub(in crate::registry) async fn unary(nodes: &Nodes, connections: usize) -> Result<Self> {
+        nodes.sdk().await?;
+        let leader = nodes.leader().await?.grpc;
+        let channels = try_join_all((0..connections).map(|_| connect(&leader))).await?;
+        Ok(Self::Unary(channels.into_iter().map(KeysClient::new).collect()))
+    }
+
     pub fn name(&self) -> &'static str {
         match self {
             Self::Sdk(_) | Self::Unary(_) => "flux",
