@@ -36,16 +36,15 @@ suites_of_path() {
         flux/ctl/supervisor/src/container*) echo "${checked[@]}" systemd docker containers ;;
         # The supervisor and the host's tools run as root, and use the other packages of registryctl.
         flux/ctl/*) echo "${checked[@]}" systemd docker ;;
-        balancer/src/floating_address*) echo "${checked[@]}" systemd ;;
         flux/examples/languages/*) echo languages ui ;;
         flux/examples/* | cluster/examples/*) echo system ;;
         registry-node/key-checker/*) echo system simulation faults ;;
         jepsen-tests/sim/*) echo simulation ;;
         jepsen-tests/*) echo system faults ;;
         registry-node/ui/*) echo ui ;;
-        balancer/* | cluster/src/* | flux/client/* | flux/src/* | registry-node/src/* | registry-node/formats/*)
-            echo "${checked[@]}"
-            ;;
+        # The units start, reload and upgrade the balancer, and the supervisor depends on the SDK.
+        balancer/* | flux/client/* | flux/src/*) echo "${checked[@]}" systemd ;;
+        cluster/src/* | registry-node/src/* | registry-node/formats/*) echo "${checked[@]}" ;;
         *) echo "${slow[@]}" ;;
     esac
 }
