@@ -199,7 +199,8 @@ mod tests {
 
     #[test]
     fn connection_is_idle_once_all_output_is_sent() {
-        let began = clock::refresh();
+        clock::set_cached(true);
+        let began = clock::now();
         let streams = Streams::new(began);
         let now = began + Duration::from_secs(9);
         let until = |streams: &Streams| streams.until(now, REST, IDLE);

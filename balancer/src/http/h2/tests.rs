@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::frames::{ConnectionError, Frames};
 use super::{Peer, heads, serve};
 use crate::config::{DebugHeaders, Limits};
+use crate::grpc;
 use crate::http::body_store::BodyStore;
 use crate::http::worker::{Shared, Worker};
 use crate::picker::{Queue, Settings, Strategy};
@@ -26,7 +27,6 @@ use crate::route::{self, Routes};
 use crate::table::Table;
 use crate::telemetry::exposition::Exposition;
 use crate::telemetry::metrics::Metrics;
-use crate::{clock, grpc};
 
 fn check(request: http::request::Builder, is_over: bool, expected: Expect) {
     let (parts, ()) = request.body(()).unwrap().into_parts();
@@ -309,8 +309,6 @@ async fn slow_reader_is_not_disconnected() {
         // This takes more than a minute.
         while taken < SCRAPE_BYTES / 2 {
             ticks.tick().await;
-            // No other task refreshes the cached clock in this test.
-            clock::refresh();
             taken += client.read(&mut bytes).await.unwrap();
         }
     };
