@@ -73,6 +73,9 @@ pub struct DeployPlan {
     /// Whether the caller has declined the service's default standby.
     #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
     pub declines_standby: bool,
+    /// Whether the caller has left the steps and the hold time to the registry.
+    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    pub has_default_holds: bool,
 }
 
 impl Default for DeployPlan {
@@ -92,6 +95,7 @@ impl Default for DeployPlan {
             stop_first: false,
             ignores_lost: false,
             declines_standby: false,
+            has_default_holds: false,
         }
     }
 }
@@ -343,8 +347,7 @@ impl Deploy {
     /// Returns whether only requests can tell anything in this stage's hold. The copies have kept running through the
     /// trial by then, and the user has not asked for certain steps or times.
     pub(super) fn holds_only_for_requests(&self) -> bool {
-        let default = DeployPlan::default();
-        (&self.plan.steps, self.plan.hold_ms) == (&default.steps, default.hold_ms)
+        self.plan.has_default_holds
             && self.stage().phase == Phase::Steps
             && !self.is_renewal()
             && self.stages.iter().any(|stage| stage.phase == Phase::Trial)

@@ -419,7 +419,12 @@ impl RunningDeploy {
         }
         let planned =
             if deploy.skips_holds { Duration::ZERO } else { Duration::from_millis(plan.hold_ms.into()) };
-        let hold = if view.is_quiet && deploy.holds_only_for_requests() { Duration::ZERO } else { planned };
+        let hold = if view.is_quiet && deploy.holds_only_for_requests() {
+            self.note("the steps had no hold, because the service had no request for ten minutes".to_owned());
+            Duration::ZERO
+        } else {
+            planned
+        };
         self.progress.hold_left = hold.saturating_sub(held);
         let (warm_up, inherited, now) = (&self.evidence.warm_up, self.inherited, view.now);
         let overtime = held.saturating_sub(hold);

@@ -40,14 +40,15 @@ pub struct Start {
     /// The new version: letters, digits, dots, hyphens and underscores.
     #[arg(id = "new_version", value_name = "VERSION", value_parser = version)]
     pub version: String,
-    /// The percentage of requests that the new version gets at each step. The numbers must increase, and 100 is added
-    /// if it is missing.
-    #[arg(long, value_name = "PERCENTAGES", default_value = "10,50,100", value_parser = steps)]
-    steps: Steps,
-    /// How long each step lasts. This includes the first phase, in which the new version gets only GET and HEAD
-    /// requests.
-    #[arg(long, value_name = "DURATION", default_value = "20s", value_parser = duration)]
-    hold: Duration,
+    /// The percentage of requests that the new version gets at each step [default: 10,50,100]. The numbers must
+    /// increase, and 100 is added if it is missing.
+    #[arg(long, value_name = "PERCENTAGES", value_parser = steps)]
+    steps: Option<Steps>,
+    /// How long each step lasts [default: 20s]. This includes the first phase, in which the new version gets only GET
+    /// and HEAD requests. Without this flag and --steps, only that phase has a hold if the service has had no request
+    /// for ten minutes.
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    hold: Option<Duration>,
     /// Roll back if the new version's error rate exceeds the old one's by this many percentage points. There must be
     /// enough requests to rule out chance.
     #[arg(long, value_name = "PERCENTAGE", default_value = "1%", value_parser = margin)]
@@ -194,13 +195,14 @@ impl Restart {
 impl Start {
     /// Checks the flags, and converts them to the options of the call.
     pub fn options(&self) -> Result<DeployOptions, CliError> {
-        let mut options = self
-            .replace
-            .options()?
-            .steps(self.steps.0.clone())
-            .hold(self.hold)
-            .max_errors(self.max_errors)
-            .min_requests(self.min_requests.unwrap_or(0));
+        let mut options =
+            self.replace.options()?.max_errors(self.max_errors).min_requests(self.min_requests.unwrap_or(0));
+        if let Some(Steps(steps)) = &self.steps {
+            options = options.steps(steps.clone());
+        }
+        if let Some(hold) = self.hold {
+            options = options.hold(hold);
+        }
         if let Some(standby) = self.standby {
             options = options.standby(standby);
         }

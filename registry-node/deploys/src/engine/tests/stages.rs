@@ -40,26 +40,31 @@ fn a_good_release_passes_each_stage_and_the_old_version_stops_last() {
 }
 
 #[test]
-fn a_quiet_service_has_one_hold_unless_requests_arrive_or_the_user_has_set_the_times() {
-    let holds = |plan: DeployPlan, request_at: Option<u32>| {
+fn a_quiet_service_has_one_hold_unless_it_may_have_requests_or_the_user_has_set_the_times() {
+    let holds = |has_default_holds: bool, event: fn(&mut World)| {
+        let plan = DeployPlan { has_default_holds, ..DeployPlan::default() };
         let (hold_ms, mut world) = (plan.hold_ms, deploying(&["a", "b"], plan));
         let began = world.now;
         world.is_quiet = true;
-        if let Some(share) = request_at {
-            world.reach(Phase::Steps, share);
-            world.is_quiet = false;
-        }
+        event(&mut world);
         while world.latest().stage().phase != Phase::Done {
             world.tick();
             assert!(world.now < began + 200 * SECOND, "{:?}", world.latest());
         }
         assert_eq!(world.latest().outcome, Some(DeployOutcome::Promoted));
-        (world.now - began).as_millis() / u128::from(hold_ms)
+        let is_noted = world.latest().notes.iter().any(|note| note.contains("no hold"));
+        ((world.now - began).as_millis() / u128::from(hold_ms), is_noted)
     };
-    assert_eq!(holds(DeployPlan::default(), None), 1);
-    assert_eq!(holds(DeployPlan::default(), Some(50)), 3);
-    assert_eq!(holds(DeployPlan { hold_ms: 30_000, ..DeployPlan::default() }, None), 4);
-    assert_eq!(holds(DeployPlan { steps: vec![50, 100], ..DeployPlan::default() }, None), 3);
+    let request = |world: &mut World| {
+        world.reach(Phase::Steps, 50);
+        world.is_quiet = false;
+    };
+    let tcp_port =
+        |world: &mut World| world.notices.push(flux_records::Notice::TcpDeploy { service: "web" }.encode());
+    assert_eq!(holds(true, |_| ()), (1, true));
+    assert_eq!(holds(true, request), (3, true));
+    assert_eq!(holds(true, tcp_port), (4, false));
+    assert_eq!(holds(false, |_| ()), (4, false));
 }
 
 #[test]

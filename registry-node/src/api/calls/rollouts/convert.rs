@@ -32,6 +32,7 @@ pub(super) fn plan(request: &pb::StartDeployRequest) -> Result<DeployPlan, Inval
         stop_first: request.stop_first,
         ignores_lost: request.ignore_lost_balancers,
         declines_standby: request.no_standby,
+        has_default_holds: request.steps.is_empty() && request.hold_ms.is_none(),
     };
     plan.validated()
 }
