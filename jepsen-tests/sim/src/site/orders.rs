@@ -105,9 +105,18 @@ fn namesake_on_trial(site: &Site, copy: &Replica) -> Option<Rc<Replica>> {
     site.copies_of(&copy.unit).into_iter().find(|other| other.id == copy.id && !other.is_established.get())
 }
 
-/// Drains one host at a time and resumes it, until the calm. `is_alone` says that no other order and no hang takes a copy out
-/// of rotation.
-pub async fn drain_hosts(site: Rc<Site>, is_alone: bool) {
+/// Served: in a site at rest, `hosts drain` refuses to take out the only host.
+pub async fn drain_only_host(site: Rc<Site>) {
+    let host = site.units[0].party;
+    let Some(service) = rules::served_only_by(&site, host) else { return };
+    let address = host.address();
+    if ctl(&site, &format!("hosts drain {address} --deadline 40s")).await == 0 {
+        site.checker.violated(format!("Served: {address} is drained, although only it serves {service}"));
+    }
+}
+
+/// Drains one host at a time and resumes it, until the calm.
+pub async fn drain_hosts(site: Rc<Site>) {
     while site.pause(500..20_000).await {
         let host = site.pick(&site.units).party;
         let (address, began) = (host.address().to_string(), Instant::now());
@@ -117,18 +126,13 @@ pub async fn drain_hosts(site: Rc<Site>, is_alone: bool) {
                 unit.slots.iter().for_each(|slot| drop(slot.serves.take()));
             }
         };
-        let force = site.pick(&["", " --force"]);
-        let needed = rules::served_only_by(&site, host).filter(|_| is_alone && force.is_empty());
         set(Order::Unknown);
         site.count("orders");
+        let force = site.pick(&["", " --force"]);
         if ctl(&site, &format!("hosts drain {address} --deadline 40s{force}")).await == 0 {
             site.count("hosts drained");
             set(Order::Out(Status::Maintenance));
             rules::check_drained_host(&site, host, began);
-            if let Some(service) = needed.filter(|_| site.is_undisturbed(began)) {
-                site.checker
-                    .violated(format!("Served: {address} is drained, although only it serves {service}"));
-            }
         }
         site.pause(500..20_000).await;
         set(Order::Unknown);

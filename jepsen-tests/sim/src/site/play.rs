@@ -60,11 +60,10 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     for service in &site.services {
         actors.spawn_local(operator::release(site.clone(), service.clone()));
     }
-    let (has_orders, has_passing_hangs) = (site.one_in(2), site.one_in(6));
     if site.one_in(4) {
-        actors.spawn_local(orders::drain_hosts(site.clone(), !has_orders && !has_passing_hangs));
+        actors.spawn_local(orders::drain_hosts(site.clone()));
     }
-    if has_orders {
+    if site.one_in(2) {
         actors.spawn_local(orders::give(site.clone()));
     }
     if site.one_in(2) {
@@ -76,6 +75,7 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     if site.one_in(3) {
         actors.spawn_local(break_links_of_balancers(site.clone()));
     }
+    let has_passing_hangs = site.one_in(6);
     if has_passing_hangs {
         actors.spawn_local(hangs::come_and_go(site.clone()));
     }
@@ -96,6 +96,11 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     }
     finish(&mut world, orders).await;
     settle(&mut world, &site).await;
+    if !world.has_failed() {
+        let mut drain = JoinSet::new();
+        drain.spawn_local(orders::drain_only_host(site.clone()));
+        finish(&mut world, drain).await;
+    }
     if !has_passing_hangs && site.one_in(8) && !world.has_failed() {
         let mut hang = JoinSet::new();
         hang.spawn_local(hangs::judge_one(site.clone()));

@@ -254,13 +254,10 @@ fn id(copy: &Replica) -> InstanceId {
     InstanceId::new(copy.id.as_str()).expect("the supervisor has chosen it")
 }
 
-/// Returns a service that `host` serves through every balancer, that has no other host, and that is not being replaced.
+/// Returns a service that `host` serves through every balancer, if the site has no other host.
 pub fn served_only_by(site: &Site, host: Party) -> Option<&'static str> {
-    let serves = |unit: &&Rc<Unit>| {
-        unit.slots.iter().any(|slot| slot.serves.borrow().len() == site.proxies.len())
-            && unit.service.release.borrow().is_none()
-            && !may_stop_first(&unit.service)
-    };
+    let serves =
+        |unit: &&Rc<Unit>| unit.slots.iter().any(|slot| slot.serves.borrow().len() == site.proxies.len());
     let is_only_host = site.units.iter().all(|unit| unit.party == host);
     site.units.iter().find(serves).filter(|_| is_only_host).map(|unit| unit.service.name)
 }
