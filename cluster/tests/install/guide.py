@@ -22,7 +22,7 @@ PODMAN_PRIVILEGES = ("--capability=all", "--system-call-filter=add_key keyctl bp
 
 def steps(*places, page=MANUAL):
     """Returns the guide's commands for these places, as (place, script). A block's first line names its place."""
-    blocks = re.findall(r"```sh\n# On (.+?), as root\n(.*?)```", page.read_text(), re.DOTALL)
+    blocks = re.findall(r"```sh\n# On ([^\n]+), as root\n(.*?)```", page.read_text(), re.DOTALL)
     found = [(place, script) for place, script in blocks if place in places]
     assert {place for place, _ in found} == set(places), f"the guide has no commands for one of {places}"
     return found
