@@ -2,6 +2,7 @@
 //! that completes. All other requests carry the ids of the cluster, sender and recipient. A request for another cluster
 //! or node is rejected before it is processed. `auth` checks the sender's certificate.
 
+mod appends;
 mod auth;
 mod deploy_calls;
 mod port;
@@ -15,23 +16,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{
-    StreamExt, TryStreamExt,
-    future::BoxFuture,
-    stream::{self, BoxStream, TryReadyChunksError},
-};
-use openraft::{
-    EntryPayload,
-    async_runtime::watch::WatchReceiver,
-    raft::{AppendEntriesRequest, AppendError},
-};
-use proto::raft::v1::{
-    self as pb,
-    append_response::{Conflict, Result as Answer, Success},
-    raft_server,
-};
+use futures_util::future::BoxFuture;
+use openraft::async_runtime::watch::WatchReceiver;
+use proto::raft::v1::{self as pb, raft_server};
 use registry_catalog::{HASH_VERSION, InstanceId, encode_outcome};
-use registry_storage::{Full, Slot, Space, Store};
+use registry_storage::{Full, Slot, Store};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -50,7 +39,7 @@ use super::{
         message::{self, malformed_message, missing, stopped, to_log_id, to_vote},
         metadata,
     },
-    types::{EncodedProposal, Entry, LogId, Snapshot, Types, Vote},
+    types::{EncodedProposal, LogId, Snapshot, Types, Vote},
 };
 use crate::config::{Config, Origin};
 
@@ -210,76 +199,6 @@ impl PeerServer {
             .map_err(|error| Status::failed_precondition(error.to_string()))?;
         Ok(consensus)
     }
-
-    /// Handles the appends that have arrived together, and returns their responses up to the first error. Raft gets
-    /// them as one request if possible, so that they share an fsync.
-    async fn take_all(
-        &self,
-        sender: Sender,
-        lease: Option<Duration>,
-        requests: Vec<pb::AppendRequest>,
-    ) -> Vec<Result<pb::AppendResponse, Status>> {
-        if let Some(joined) = message::joined(&requests)
-            && let Ok(answer) = self.take(sender, lease, joined).await
-            && matches!(answer.result, Some(Answer::Success(_)))
-        {
-            return vec![Ok(answer); requests.len()];
-        }
-        let mut answers: Vec<Result<_, _>> = Vec::new();
-        for request in requests {
-            if answers.last().is_none_or(Result::is_ok) {
-                answers.push(self.take(sender, lease, request).await);
-            }
-        }
-        answers
-    }
-
-    /// Handles an append request, which carries entries or is a heartbeat. `lease` is the leader's announced lease.
-    async fn take(
-        &self,
-        sender: Sender,
-        lease: Option<Duration>,
-        request: pb::AppendRequest,
-    ) -> Result<pb::AppendResponse, Status> {
-        let consensus = self.checked(sender, request.header.as_ref())?;
-        let append = message::append(&request)?;
-        sender.must_own(&append.vote)?;
-        let ends = [append.entries.first(), append.entries.last()].into_iter().flatten();
-        let told = ends.map(|entry| entry.log_id).chain(append.prev_log_id).chain(append.leader_commit);
-        shares_history(&consensus.0.node, &append.vote, told)?;
-        consensus.0.node.peers().known_commit().note(append.leader_commit);
-        if let Some(why) = consensus.0.health.hung_disk() {
-            if append.vote >= consensus.0.node.raft().server_metrics().borrow_watched().vote {
-                consensus.0.node.note_leader(append.vote);
-                consensus.0.leadership.record_leader_contact();
-            }
-            // The entries would pile up in memory.
-            if !append.entries.is_empty() {
-                return Err(Status::unavailable(why));
-            }
-        }
-        // A failed append would stop this node, whereas the leader retries a rejected one.
-        let bytes = request.entries.iter().map(|entry| entry.len() as u64).sum();
-        check_space(self.0.store.space(), &append, bytes).map_err(full)?;
-        consensus.0.leadership.elections().record_contact(append.vote, lease).await;
-        // A request without entries always follows an entry that this node has acknowledged to that leader.
-        let (leader, acknowledged) = (append.vote, append.prev_log_id.filter(|_| append.entries.is_empty()));
-        let answer = consensus.0.node.raft().append_entries(append).await.map_err(stopped)?;
-        let result = match answer {
-            Ok(_) => Answer::Success(Success {}),
-            Err(AppendError::Conflict { .. }) => {
-                if let Some(lost) = acknowledged {
-                    consensus.0.integrity.note_rollback(&leader, lost);
-                }
-                Answer::Conflict(Conflict { log_lost: consensus.0.node.quarantine().is_for_damage() })
-            }
-            Err(AppendError::HigherVote(vote)) => Answer::HigherVote(to_vote(&vote)),
-        };
-        if !matches!(result, Answer::HigherVote(_)) {
-            consensus.0.leadership.record_leader_contact();
-        }
-        Ok(pb::AppendResponse { result: Some(result) })
-    }
 }
 
 /// Rejects a leader whose log conflicts with an applied entry. A deposed leader may legitimately conflict, so its
@@ -306,22 +225,6 @@ async fn check_candidate(node: &Node, last: Option<LogId>) -> Result<(), Status>
     Ok(())
 }
 
-/// Checks that there is space for the entries of `append`, which take `bytes`.
-///
-/// No node serves reads until a new leader has committed its first entry, which is blank and as small as a vote. That
-/// entry and those before it are therefore accepted on a nearly full disk.
-fn check_space(space: &Space, append: &AppendEntriesRequest<Types>, bytes: u64) -> Result<(), Full> {
-    let is_blank = |entry: &Entry| matches!(entry.payload, EntryPayload::Blank);
-    let has_committed = append.leader_commit.is_some_and(|id| id.leader_id == append.vote.leader_id);
-    if append.entries.iter().all(is_blank) {
-        Ok(())
-    } else if !has_committed || append.entries.iter().any(is_blank) {
-        space.for_election(bytes)
-    } else {
-        space.for_replication(0)
-    }
-}
-
 fn full(error: Full) -> Status {
     Status::resource_exhausted(error.to_string())
 }
@@ -336,23 +239,13 @@ fn vote_response(answer: openraft::raft::VoteResponse<Types>) -> Response<pb::Vo
 
 #[tonic::async_trait]
 impl raft_server::Raft for PeerServer {
-    type AppendStream = BoxStream<'static, Result<pb::AppendResponse, Status>>;
+    type AppendStream = appends::Answers;
 
     async fn append(
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let lease = metadata::leader_lease(request.metadata());
-        let (sender, mut requests) = (Sender::of(&request), request.into_inner());
-        let first = requests.message().await?.ok_or_else(|| missing("append"))?;
-        let server = self.clone();
-        let arrivals = stream::iter([Ok(first)]).chain(requests).try_ready_chunks(message::APPENDS_IN_FLIGHT);
-        let answers = arrivals.map_err(|TryReadyChunksError(_, status)| status).and_then(move |requests| {
-            let server = server.clone();
-            async move { Ok(stream::iter(server.take_all(sender, lease, requests).await)) }
-        });
-        let answers = answers.try_flatten();
-        Ok(Response::new(Box::pin(answers)))
+        self.serve_appends(request).await.map(Response::new)
     }
 
     async fn vote(&self, request: Request<pb::VoteRequest>) -> Result<Response<pb::VoteResponse>, Status> {

@@ -68,7 +68,7 @@ pub fn joined(requests: &[pb::AppendRequest]) -> Option<pb::AppendRequest> {
         header: first.header.clone(),
         vote: first.vote,
         prev: first.prev,
-        entries: requests.iter().flat_map(|request| request.entries.clone()).collect(),
+        entries: requests.iter().flat_map(|request| &request.entries).cloned().collect(),
         leader_commit: last.leader_commit,
     })
 }
