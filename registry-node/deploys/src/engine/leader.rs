@@ -325,8 +325,6 @@ impl Engine {
             let next = upkeep::step(rows, fleet, now - since).or_else(|| {
                 let hosts = survey(fleet, &rows.versions, rows.running()?);
                 let Recent { samples, is_quiet } = recent(service);
-                // The balancers cannot see the requests inside a TCP connection.
-                let is_quiet = is_quiet && !tracker.has_tcp_traffic(service);
                 let view = DeployView { fleet, hosts: &hosts, is_quiet, now, instant, at_ms };
                 run.step(rows, &view, &samples, unfit(tracker, rows))
             });

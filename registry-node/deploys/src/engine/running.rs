@@ -419,7 +419,9 @@ impl RunningDeploy {
         }
         let planned =
             if deploy.skips_holds { Duration::ZERO } else { Duration::from_millis(plan.hold_ms.into()) };
-        let hold = if view.is_quiet && deploy.holds_only_for_requests() {
+        // The balancers cannot see the requests inside a TCP connection.
+        let is_quiet = view.is_quiet && !view.fleet.tracker.has_tcp_traffic(view.fleet.service);
+        let hold = if is_quiet && deploy.holds_only_for_requests() {
             self.note("the steps had no hold, because the service had no request for ten minutes".to_owned());
             Duration::ZERO
         } else {
