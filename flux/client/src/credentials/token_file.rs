@@ -42,14 +42,16 @@ impl TokenFile {
     /// [`Code::InvalidArgument`](crate::Code::InvalidArgument) if the file cannot be read or holds no token. The message
     /// never quotes the file's contents.
     pub fn open(path: impl Into<PathBuf>) -> Result<TokenFile, Error> {
-        let path = path.into();
-        Ok(TokenFile { watched: Watched::load(TokenPath(path.clone()), POLL_INTERVAL)?, path })
+        TokenFile::polled(path.into(), POLL_INTERVAL)
     }
 
     /// Like [`TokenFile::open`], for a caller that uses [`TokenFile::check`] after a denial.
     pub(super) fn open_for_calls(path: &Path) -> Result<TokenFile, Error> {
-        let watched = Watched::load(TokenPath(path.to_owned()), POLL_INTERVAL_FOR_CALLS)?;
-        Ok(TokenFile { watched, path: path.to_owned() })
+        TokenFile::polled(path.to_owned(), POLL_INTERVAL_FOR_CALLS)
+    }
+
+    fn polled(path: PathBuf, interval: Duration) -> Result<TokenFile, Error> {
+        Ok(TokenFile { watched: Watched::load(TokenPath(path.clone()), interval)?, path })
     }
 
     /// Returns the token. A change to the file takes effect within 100 ms.

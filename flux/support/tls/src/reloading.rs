@@ -78,15 +78,16 @@ impl<S: Settings> Source for TlsSource<S> {
 impl<S: Settings> Reloading<S> {
     /// Reads the files. Fails if one is unusable, or if a certificate is expired or not yet valid.
     pub fn load(settings: S) -> Result<Self, Error> {
-        Ok(Reloading(ArcSwap::from_pointee(Watched::load(TlsSource(settings), POLL_INTERVAL)?)))
+        Self::polled(settings, POLL_INTERVAL)
     }
 
     /// Like [`Reloading::load`], for a caller that uses only [`Reloading::fresh_config`]. It leaves an idle process asleep.
     pub fn load_for_handshakes(settings: S) -> Result<Self, Error> {
-        Ok(Reloading(ArcSwap::from_pointee(Watched::load(
-            TlsSource(settings),
-            POLL_INTERVAL_FOR_HANDSHAKES,
-        )?)))
+        Self::polled(settings, POLL_INTERVAL_FOR_HANDSHAKES)
+    }
+
+    fn polled(settings: S, interval: Duration) -> Result<Self, Error> {
+        Ok(Reloading(ArcSwap::from_pointee(Watched::load(TlsSource(settings), interval)?)))
     }
 
     /// Returns the configuration in use. The files are checked four times a second.
