@@ -1,6 +1,7 @@
 //! Starts programs that no `Cluster` owns, such as the baselines.
 
 use std::{
+    ffi::OsStr,
     fs::File,
     os::unix::process::CommandExt as _,
     path::Path,
@@ -8,6 +9,15 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+
+/// Returns a command that does not inherit the user's registry, context or token.
+pub(crate) fn command(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    for variable in cluster::internal::CLIENT_VARIABLES {
+        command.env_remove(variable);
+    }
+    command
+}
 
 /// Starts a program in its own process group, so that Ctrl-C reaches only this process. If `setpriv` is
 /// installed, the kernel kills the program when this process dies.
@@ -17,15 +27,12 @@ pub(crate) fn spawn(program: &str, args: Vec<String>, log: &Path) -> Result<Chil
         let output = File::create(log)?;
         let mut command = match cluster::internal::find_program("setpriv") {
             Some(setpriv) => {
-                let mut command = Command::new(setpriv);
+                let mut command = command(setpriv);
                 command.args(["--pdeathsig", "KILL", "--", program]);
                 command
             }
-            None => Command::new(program),
+            None => command(program),
         };
-        for variable in cluster::internal::CLIENT_VARIABLES {
-            command.env_remove(variable);
-        }
         command
             .args(args)
             .stdin(Stdio::null())

@@ -4,7 +4,7 @@
 //! and runs a node, a balancer and a supervisor for each service. The services' own programs are not counted.
 
 use std::{
-    fs,
+    array, fs,
     net::Ipv4Addr,
     os::unix::fs::symlink,
     path::{Path, PathBuf},
@@ -12,7 +12,6 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
-use cluster::internal::CLIENT_VARIABLES;
 use serde_json::Value;
 use tokio::{
     process::Command,
@@ -65,8 +64,24 @@ struct Site {
     processes: Vec<(&'static str, Running)>,
 }
 
-/// CPU seconds and wake-ups of each of [`PROGRAMS`].
-type Usage = [[f64; 2]; 3];
+/// What the processes of a program have used, in total or per second.
+#[derive(Clone, Copy)]
+struct Used {
+    cpu_seconds: f64,
+    wake_ups: f64,
+}
+
+/// What each of [`PROGRAMS`] has used.
+type Usage = [Used; 3];
+
+impl Used {
+    fn rate_since(self, before: Used, seconds: f64) -> Used {
+        Used {
+            cpu_seconds: (self.cpu_seconds - before.cpu_seconds) / seconds,
+            wake_ups: (self.wake_ups - before.wake_ups) / seconds,
+        }
+    }
+}
 
 pub(crate) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
     let (dir, began) = (tempfile::tempdir()?, Instant::now());
@@ -89,8 +104,7 @@ pub(crate) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
         sleep(Duration::from_secs(args.seconds)).await;
         for ((site, before), windows) in sites.iter().zip(before).zip(&mut windows) {
             let (after, seconds) = (site.usage(), start.elapsed().as_secs_f64());
-            windows
-                .push([0, 1, 2].map(|at| [0, 1].map(|kind| (after[at][kind] - before[at][kind]) / seconds)));
+            windows.push(array::from_fn(|at| after[at].rate_since(before[at], seconds)));
         }
     }
     for site in &sites {
@@ -109,23 +123,23 @@ pub(crate) async fn run(args: &Args, note: fn(&str)) -> Result<Report> {
 
 /// Describes the usage of each site in each window.
 fn lines(windows: &[Vec<Usage>]) -> Vec<Line> {
-    let totals = |site: &[Usage], kind: usize| -> Vec<f64> {
-        site.iter().map(|usage| usage.iter().map(|program| program[kind]).sum()).collect()
+    type Figure = fn(&Used) -> f64;
+    let (cpu, wake_ups): (Figure, Figure) = (|used| 100.0 * used.cpu_seconds, |used| used.wake_ups);
+    let totals = |site: &[Usage], figure: Figure| -> Vec<f64> {
+        site.iter().map(|usage| usage.iter().map(figure).sum()).collect()
     };
     let mut lines = Vec::new();
     for (site, build) in windows.iter().zip(["this build", servers::OTHER]) {
-        for (kind, what, unit, scale) in [(0, "CPU time", "%", 100.0), (1, "wake-ups", "/s", 1.0)] {
-            let share =
-                |at: usize| median(&site.iter().map(|usage| scale * usage[at][kind]).collect::<Vec<_>>());
+        for (figure, what, unit) in [(cpu, "CPU time", "%"), (wake_ups, "wake-ups", "/s")] {
+            let share = |at: usize| median(&site.iter().map(|usage| figure(&usage[at])).collect::<Vec<_>>());
             let shares = [0, 1, 2].map(|at| format!("{} {:.1}", PROGRAMS[at].1, share(at)));
-            let samples = totals(site, kind).iter().map(|total| scale * total).collect();
-            lines.push(
-                Line::info(SECTION, format!("{what}, {build}"), samples, unit).with_detail(shares.join("; ")),
-            );
+            let line = Line::info(SECTION, format!("{what}, {build}"), totals(site, figure), unit);
+            lines.push(line.with_detail(shares.join("; ")));
         }
     }
     if let [own, other] = windows {
-        let ratios = totals(own, 0).iter().zip(totals(other, 0)).map(|(own, other)| own / other).collect();
+        let ratios =
+            totals(own, cpu).iter().zip(totals(other, cpu)).map(|(own, other)| own / other).collect();
         let line = Line::info(SECTION, format!("CPU time against {}", servers::OTHER), ratios, "x");
         lines.push(line.with_bound(Bound::AtMost { must: 1.1, goal: 1.0 }));
     }
@@ -181,9 +195,10 @@ impl Site {
 
     /// Returns whether every copy is up.
     async fn is_serving(&self, services: u16) -> Result<bool> {
-        let instances = self.registryctl(1, "instances").await?;
-        Ok(instances.lines().filter(|line| line.contains(" up ")).count()
-            == usize::from(services) * usize::from(HOSTS))
+        let listed = self.json("instances").await?;
+        let instances = listed["instances"].as_array().context("no instances were printed")?;
+        let up = instances.iter().filter(|instance| instance["status"] == "up").count();
+        Ok(up == usize::from(services) * usize::from(HOSTS))
     }
 
     fn usage(&self) -> Usage {
@@ -191,7 +206,7 @@ impl Site {
             let processes = self.processes.iter().filter(|(program, _)| *program == wanted);
             let pids: Vec<i32> = processes.map(|(_, process)| process.0.id().cast_signed()).collect();
             let cpu: Duration = pids.iter().map(|pid| machine::cpu_time(*pid)).sum();
-            [cpu.as_secs_f64(), pids.into_iter().map(machine::wake_ups).sum()]
+            Used { cpu_seconds: cpu.as_secs_f64(), wake_ups: pids.into_iter().map(machine::wake_ups).sum() }
         })
     }
 
@@ -204,10 +219,7 @@ impl Site {
     }
 
     async fn registryctl(&self, host: u8, arguments: &str) -> Result<String> {
-        let mut command = Command::new(self.path("registryctl"));
-        for variable in CLIENT_VARIABLES {
-            command.env_remove(variable);
-        }
+        let mut command = Command::from(external::command(self.path("registryctl")));
         command.arg("--root").arg(self.root(host)).args(arguments.split(' ')).kill_on_drop(true);
         let output = command.output().await?;
         ensure!(output.status.success(), "registryctl failed: {}", String::from_utf8_lossy(&output.stderr));

@@ -38,7 +38,7 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
         let mut registries = Vec::new();
         for (number, other) in [None].into_iter().chain(run.args.versus.as_deref().map(Some)).enumerate() {
             let dir = dir.join(number.to_string());
-            registries.push(Nodes::launch_apart(other, &dir, &run.args.log_store[0], round_trip).await?);
+            registries.push(Nodes::launch_build(other, &dir, &run.args.log_store[0], round_trip).await?);
         }
         let mut systems = Vec::new();
         for nodes in &registries {

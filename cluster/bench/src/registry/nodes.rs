@@ -89,17 +89,9 @@ impl Nodes {
         Self::launch_with(dir, log_store, Cluster::launch).await
     }
 
-    /// Like [`Nodes::launch`], but runs the nodes of the `other` executable if there is one.
-    pub async fn launch_build(other: Option<&Path>, dir: &Path, log_store: &str) -> Result<Self> {
-        let launch = |mut options: Options| {
-            options.env.extend(other.map(servers::variable));
-            Cluster::launch(options)
-        };
-        Self::launch_with(dir, log_store, launch).await
-    }
-
-    /// Like [`Nodes::launch_build`], with `round_trip` added between the nodes.
-    pub async fn launch_apart(
+    /// Like [`Nodes::launch`], but runs the nodes of the `other` executable if there is one, and adds `round_trip` between
+    /// them.
+    pub async fn launch_build(
         other: Option<&Path>,
         dir: &Path,
         log_store: &str,

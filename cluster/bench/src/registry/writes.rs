@@ -76,7 +76,8 @@ pub(super) async fn measure(run: &mut Run<'_>) -> Result<()> {
     let stores = &run.args.log_store;
     let other = run.args.versus.as_deref().map(|other| (&stores[0], Some(other)));
     for (number, (store, build)) in stores.iter().map(|store| (store, None)).chain(other).enumerate() {
-        let nodes = Nodes::launch_build(build, &run.dir.join(format!("writes-{number}")), store).await?;
+        let dir = run.dir.join(format!("writes-{number}"));
+        let nodes = Nodes::launch_build(build, &dir, store, Duration::ZERO).await?;
         let clients = nodes.clients(run.connections()).await?;
         let pipelines = Pipeline::open(&clients).await?;
         registries.push((nodes, clients, pipelines));
