@@ -542,12 +542,31 @@ impl Failure<'_> {
             && restartable(self.log, copy).is_some()
     }
 
+    /// Returns the period from a crash until a supervisor can replace `copy`. The only host that may serve can also be killed
+    /// after a deploy has stopped that copy, and before its successor starts.
+    fn outage_after(&self, copy: &Process) -> Option<Range<u64>> {
+        let ended = copy.ended?;
+        if let Some(restartable) = restartable(self.log, copy) {
+            return Some(ended..restartable);
+        }
+        let has_successor_at = |time: u64| {
+            let mut same =
+                self.log.copies.iter().filter(|it| it.service == copy.service && it.host == copy.host);
+            same.any(|it| it.started <= time && it.ended.is_none_or(|end| end > ended))
+        };
+        let kill = self.log.faults.iter().find(|fault| {
+            fault.effect.kills(Role::Services(copy.host))
+                && fault.during.start > ended
+                && !has_successor_at(fault.during.start)
+        })?;
+        (self.hosts() == [copy.host]).then(|| kill.during.clone())
+    }
+
     fn follows_crash_of(&self, copy: &Process) -> bool {
         if copy.service != self.service || !self.may_serve(copy.host) {
             return false;
         }
-        let Some(crashed) = copy.ended else { return false };
-        let Some(restartable) = restartable(self.log, copy) else { return false };
+        let Some(Range { start: crashed, end: restartable }) = self.outage_after(copy) else { return false };
         // On the same port, the crashed copy's record can reach the replacement before its registration and its first check.
         // That record expires if the host cannot register the replacement.
         let registrable = caught_up(self.log, &[Role::Services(copy.host)], crashed, 0);

@@ -140,6 +140,19 @@ fn tcp_port_depends_only_on_the_primary() {
 }
 
 #[test]
+fn only_host_may_be_killed_between_two_copies() {
+    let killed = |host| {
+        Site::with_primary().stop(PRIMARY, 18).fault(20..40, Effect::Crash(vec![Role::Services(host)]))
+    };
+    killed(2).not_connected(25).gives("CopyCrashed");
+    killed(2).not_connected(19).gives("Served");
+    killed(2).not_connected(90).gives("Served");
+    killed(2).copy(Pay, 2, "v1", 19).not_connected(25).gives("Served");
+    killed(2).copy(Pay, 2, "v1", 41).connected(43, PRIMARY + 1).not_connected(45).gives("Served");
+    killed(1).not_connected(25).gives("Served");
+}
+
+#[test]
 fn doctor_notices_a_port_without_its_primary() {
     let drained = Site::with_primary().set_status(20, PRIMARY, "maintenance");
     let unserved = (22..35).fold(drained, Site::not_connected);
