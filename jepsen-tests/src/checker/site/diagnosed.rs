@@ -157,7 +157,7 @@ fn failing_requests(log: &SiteLog, harmed: &[&Request], period: &Range<u64>) -> 
                 && afterwards.contains(&request.during.start)
         });
         continues
-            && (period.start..period.end).step_by(SLICE as usize).all(|start| {
+            && (period.start..run.start).step_by(SECOND as usize).all(|start| {
                 let is_such = |it: &Request| {
                     (it.via, it.page.service()) == (*balancer, Some(*service))
                         && it.client != Client::Outsider

@@ -474,6 +474,18 @@ fn doctor_notices_thirty_seconds_of_failures() {
 }
 
 #[test]
+fn recovery_separates_two_outages() {
+    let outages = |recovery: Range<u64>| {
+        let request =
+            |site: Site, at| if recovery.contains(&at) { site.served(at, WEB_2) } else { site.failed(at) };
+        let site = (20..60).fold(Site::new(), request);
+        site.cut(20..60, Role::Balancer(1), Role::Services(1)).doctor(55, &[])
+    };
+    outages(37..43).gives("CopyUnreachable");
+    outages(38..41).gives("Diagnosed CopyUnreachable");
+}
+
+#[test]
 fn doctor_finds_no_problem_on_a_settled_site() {
     let settled = Site::new().surveyed(|_| ());
     settled.clone().doctor(100, &["balancers"]).doctor(211, &[]).gives("");
