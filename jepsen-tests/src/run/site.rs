@@ -122,7 +122,8 @@ fn header(settings: &Settings, plan: &Plan) -> Header {
 async fn drive(site: &Site<'_>, plan: &Plan, settings: &Settings) -> anyhow::Result<()> {
     let limit = settings.time_limit;
     Box::pin(hosts::set_up(site)).await.context("the site did not start")?;
-    let monitor = Box::pin(monitor::Monitor::start(site)).await.context("the site sends no heartbeat")?;
+    // This error is returned last, so that the rules can still judge `doctor` on such a site.
+    let monitor = Box::pin(monitor::Monitor::start(site)).await.context("the site sends no heartbeat");
     info!("the site is up: {}", plan.layout);
     let (stop_commands, stop_load) = (CancellationToken::new(), CancellationToken::new());
     // The last long requests end while the site settles.
@@ -155,7 +156,7 @@ async fn drive(site: &Site<'_>, plan: &Plan, settings: &Settings) -> anyhow::Res
     let (injected, worked, watched, ..) = tokio::join!(
         faults,
         join_all(operators),
-        try_join_all(monitor.iter().map(|monitor| Box::pin(monitor.watch(site, &stop_commands)))),
+        try_join_all(monitor.iter().flatten().map(|monitor| Box::pin(monitor.watch(site, &stop_commands)))),
         Box::pin(operator::write(site, &stop_commands)),
         Box::pin(operator::watch_doctor(site, &stop_commands))
     );
@@ -176,5 +177,6 @@ async fn drive(site: &Site<'_>, plan: &Plan, settings: &Settings) -> anyhow::Res
         }
     }
     stop_load.cancel();
-    join_workers(clients).await
+    join_workers(clients).await?;
+    monitor.map(drop)
 }
