@@ -10,7 +10,7 @@ use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{Instant, sleep};
 
 use super::links::{LinkFault, Party};
-use super::truth::{Disturbance, Order, Signals, Site};
+use super::truth::{Disturbance, Order, Signals, Site, Unit};
 use super::{hangs, operator, orders, proxy, rules, unit};
 use crate::world::{RunOptions, World};
 
@@ -22,6 +22,9 @@ const COMMAND_TIME: Duration = Duration::from_mins(12);
 
 /// How long the site may take to settle after the last fault and the last command.
 const SETTLE_TIME: Duration = Duration::from_secs(60);
+
+/// Within this time a lease expires, and a request that a balancer holds for lack of an instance fails.
+const EXPIRY_TIME: Duration = Duration::from_secs(50);
 
 /// The interval of the rules that no event triggers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -105,6 +108,14 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
         let mut hang = JoinSet::new();
         hang.spawn_local(hangs::judge_one(site.clone()));
         finish(&mut world, hang).await;
+        settle(&mut world, &site).await;
+    }
+    if site.one_in(8) && !world.has_failed() {
+        let mut cuts = JoinSet::new();
+        for unit in &site.units {
+            cuts.spawn_local(let_leases_expire(site.clone(), unit.clone()));
+        }
+        finish(&mut world, cuts).await;
         settle(&mut world, &site).await;
     }
     Report {
@@ -199,6 +210,14 @@ async fn break_links_of_hosts(site: Rc<Site>) {
         let unit = site.pick(&site.units);
         unit.faults.during(break_link(&site, unit.party, draw_fault(&site))).await;
     }
+}
+
+/// Cuts a host of a site at rest off from the registry. Random faults rarely make all instances of a service expire.
+async fn let_leases_expire(site: Rc<Site>, unit: Rc<Unit>) {
+    site.note(unit.party, "its link is cut until its leases have expired");
+    site.links.set_fault(unit.party, Some(LinkFault::Cut));
+    unit.faults.during(sleep(EXPIRY_TIME)).await;
+    site.links.set_fault(unit.party, None);
 }
 
 async fn break_links_of_balancers(site: Rc<Site>) {
