@@ -156,7 +156,8 @@ impl Barrier {
                     {
                         progress(report);
                         sleep(POLL_WAIT).await;
-                    } else if !error.is_retryable() || Instant::now() >= end.min(last_response + OUTAGE_MAX) {
+                    } else if !self.is_outage(&error) || Instant::now() >= end.min(last_response + OUTAGE_MAX)
+                    {
                         let changes_nothing =
                             !matches!(self.subject, Subject::Drained { .. } | Subject::Retired { .. });
                         return Err(final_error(error, changes_nothing, may_have_drained));
@@ -165,6 +166,12 @@ impl Barrier {
             }
             sleep(RETRY_PAUSE.saturating_sub(sent_at.elapsed())).await;
         }
+    }
+
+    /// Returns whether `error` counts as an outage of the registry. A retirement outlasts an access error, as the lease does,
+    /// because the instance stops when the wait ends.
+    fn is_outage(&self, error: &Error) -> bool {
+        error.is_retryable() || (error.is_access_error() && matches!(self.subject, Subject::Retired { .. }))
     }
 
     /// Looks up the fencing token for a drain. Without it, a later call could drain the instance's successor.

@@ -188,6 +188,22 @@ async fn client_certificate_and_ca_file_reload() {
 
 #[tokio::test]
 #[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
+async fn own_drain_outlasts_an_access_error() {
+    let secured = Secured::start(1).await;
+    let file = secured.path("client.token");
+    replace(&file, secured.token("first", &["register:web"]).await);
+    let second = secured.token("second", &["register:web"]).await;
+    let client = secured.builder().token_file(&file).build().expect("a client");
+    let registration = client.register(instance("web")).await.expect("a lease");
+    secured.root().revoke_token("first").await.expect("a revocation");
+    let mut drain = Box::pin(registration.drain(TEST_TIMEOUT, |_| {}));
+    timeout(flux::DRAIN_MIN * 2, &mut drain).await.expect_err("the drain is not confirmed yet");
+    replace(&file, &second);
+    assert!(drain.await.expect("a drain").is_confirmed());
+}
+
+#[tokio::test]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn background_tasks_follow_the_token_file_and_log_a_denial_once() {
     let secured = Secured::start(1).await;
     let (root, file, log) = (secured.root(), secured.path("client.token"), secured.path("client.log"));
