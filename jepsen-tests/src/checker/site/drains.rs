@@ -6,7 +6,7 @@
 use std::ops::Range;
 
 use super::model::{
-    PROPAGATION, Possible, RECOVERY, SLACK, View, arrived, caught_up, concluded, overlap, restartable,
+    PROPAGATION, Possible, RECOVERY, SLACK, View, arrived, caught_up, overlap, restartable, was_on_trial,
 };
 use crate::site_log::{
     Action, Command, Departure, Effect, Fault, Host, HostState, LEASE, NEW_HOST, Process, Role, SECOND,
@@ -163,17 +163,8 @@ fn parent(log: &SiteLog, earlier: &[Process], copy: &Process) -> Option<(usize, 
         return None;
     }
     // The parent may be on standby later, and an order then binds only that copy.
-    let handover = if was_on_trial(log, parent, copy.started) { 0 } else { copy.started };
+    let handover = if was_on_trial(log, parent, parent.started..copy.started) { 0 } else { copy.started };
     Some((index, Ancestor { port: parent.port, handover }))
-}
-
-/// Returns whether a replacement has started `copy`, and had promoted nothing by the time `until`. Such a copy passes on only
-/// the status that it has inherited.
-fn was_on_trial(log: &SiteLog, copy: &Process, until: u64) -> bool {
-    let mut replacements = log.commands.iter().filter(|it| it.replaces(copy.service));
-    let mut promotions = replacements.clone().filter_map(|it| it.deploy.as_ref()?.promoted);
-    replacements.any(|it| (it.during.start..concluded(log, copy.service, it)).contains(&copy.started))
-        && !promotions.any(|at| (copy.started..until).contains(&at))
 }
 
 /// Returns whether `copy` may be up, as far as the commands for its ancestors decide that.

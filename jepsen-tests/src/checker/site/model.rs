@@ -112,6 +112,17 @@ pub(super) fn concluded(log: &SiteLog, service: Service, command: &Command) -> u
     end.or(log.survey.as_ref().filter(is_idle).map(|survey| survey.at)).unwrap_or(NEVER)
 }
 
+/// Returns whether a replacement has started `copy`, was still running at the start of the period, and had promoted nothing
+/// by its end. Such a copy passes on only the status that it has inherited.
+pub(super) fn was_on_trial(log: &SiteLog, copy: &Process, during: Range<u64>) -> bool {
+    let mut replacements = log.commands.iter().filter(|it| it.replaces(copy.service));
+    let mut promotions = replacements.clone().filter_map(|it| it.deploy.as_ref()?.promoted);
+    replacements.any(|it| {
+        let trial = it.during.start..concluded(log, copy.service, it);
+        trial.contains(&copy.started) && during.start < trial.end
+    }) && !promotions.any(|at| (copy.started..during.end).contains(&at))
+}
+
 /// Returns whether `command` may stop the old copies before the new ones start.
 pub(super) fn stops_first(log: &SiteLog, service: Service, command: &Command) -> bool {
     let inherits = || {
@@ -162,17 +173,31 @@ impl<'a> View<'a> {
         self.written(|_| false, HostState::InService, state)
     }
 
-    /// The `drain` and `maintenance` commands that may keep an instance on `host` out of rotation.
+    /// The `drain` and `maintenance` commands that may keep an instance on `host` out of rotation. An `up` for a copy on
+    /// trial does not end the drain of its slot.
     pub fn instance_drains(&self, host: Host) -> Vec<&'a Command> {
-        let drain = |command: &'a Command| match command.action {
-            Action::Set(service, Setting::Status { host: it, is_up, .. })
-                if service == self.service && it == host =>
-            {
-                Some((!is_up).then_some(command))
-            }
-            _ => None,
+        let drains = |of_trial: bool| {
+            let drain = |command: &'a Command| match command.action {
+                Action::Set(service, Setting::Status { host: it, port, is_up })
+                    if service == self.service && it == host =>
+                {
+                    let counts = (of_trial && is_up) || self.binds_only_copy(command, host, port) == of_trial;
+                    counts.then_some((!is_up).then_some(command))
+                }
+                _ => None,
+            };
+            self.written(|_| true, None, drain).values.into_iter().flatten()
         };
-        self.written(|_| true, None, drain).values.into_iter().flatten().collect()
+        drains(false).chain(drains(true)).collect()
+    }
+
+    /// Returns whether `order` may have reached a copy on trial whose release was not recorded.
+    fn binds_only_copy(&self, order: &Command, host: Host, port: u16) -> bool {
+        let is_target = |it: &&Process| {
+            (it.service, it.host, it.port) == (self.service, host, port) && it.started <= order.during.end
+        };
+        let copy = self.log.copies.iter().rfind(is_target);
+        copy.is_some_and(|it| was_on_trial(self.log, it, order.during.start..it.ended.unwrap_or(NEVER)))
     }
 
     /// The same, and the commands that may keep the whole host out of service.

@@ -113,6 +113,21 @@ fn next_copy_inherits_the_status() {
 }
 
 #[test]
+fn up_for_a_copy_on_trial_ends_the_drain_of_its_slot_only_with_a_promotion() {
+    let is_drained = |site: Site| crate::checker::site::may_be_drained(&site.0, Web, 2, 70 * SECOND);
+    let drained = || Site::new().set_status(10, WEB_2, "drain");
+    let rolled_back = |site: Site| {
+        let site = site.stop(WEB_2, 22).copy(Web, 2, "v2", 23).stop(3, 49).copy(Web, 2, "v1", 50);
+        site.command(20..51, Action::Deploy(Web), "deploy v2 --stop-first")
+            .amend(|it| (it.exit, it.deploy) = (Some(7), Some(Default::default())))
+    };
+    assert!(is_drained(rolled_back(drained()).set_status(30, 3, "up")));
+    assert!(!is_drained(rolled_back(drained()).set_status(30, 3, "up").set_status(60, 4, "up")));
+    assert!(!is_drained(rolled_back(Site::new()).set_status(25, 3, "drain").set_status(30, 3, "up")));
+    assert!(!is_drained(drained().deployed("v2", "deploy").set_status(33, 4, "up")));
+}
+
+#[test]
 fn copy_on_trial_passes_on_only_the_status_that_it_has_inherited() {
     let rolled_back = |site: Site| {
         let site = site.stop(WEB_2, 22).copy(Web, 2, "v2", 23).stop(3, 49).copy(Web, 2, "v1", 50);
