@@ -8,6 +8,7 @@ use std::sync::{
 use tokio::{
     io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
     net::TcpListener,
+    time::{Instant, sleep},
 };
 
 use super::machine::{Machine, get, text};
@@ -151,6 +152,37 @@ fn removal_of_the_last_balancer_leaves_a_problem() {
         first.ctl("balancers remove first").await.ok();
         let report = first.ctl("doctor").await;
         assert!(report.code == 1 && report.out.contains("no balancer runs"), "{report:?}");
+    });
+}
+
+#[test]
+fn drain_during_the_checks_does_not_hide_the_loss_of_the_last_balancer() {
+    run(async {
+        let (first, _) = Machine::first("drain_during_checks", "").await;
+        let mut second = Machine::new("drain_during_checks", "second");
+        second.join(&first.invite("--roles balancer,services").await).await.ok();
+        first.ctl("balancers remove first").await.ok();
+        first.ctl("service set web --route web.test").await.ok();
+        first.ctl("service stop web").await.ok();
+        second.start_balancer();
+        eventually("there is no problem", TIMEOUT, async || first.ctl("doctor").await.code == 0).await;
+        second.kill().await;
+        eventually("the balancer is lost", TIMEOUT, async || {
+            first.ctl("balancers").await.out.contains("lost")
+        })
+        .await;
+        let began = Instant::now();
+        first.ctl("doctor").await;
+        let duration = began.elapsed();
+        for tenths in 0..10 {
+            let drain = async {
+                sleep(duration * tenths / 10).await;
+                first.ctl("hosts drain second --force").await.ok();
+            };
+            let (report, ()) = tokio::join!(first.ctl("doctor"), drain);
+            assert_eq!(report.code, 1, "{report:?}");
+            first.ctl("hosts resume second --deadline 1s").await.fails(4, "is resumed");
+        }
     });
 }
 

@@ -38,7 +38,7 @@ use self::absent_hosts::Entry;
 use self::checks::{About, Finding, NodeFacts, Observations, Severity};
 use crate::certs::overview::Overview;
 use crate::peer_view::PeerViews;
-use crate::{availability, expired};
+use crate::{availability, drains, expired};
 
 pub(crate) const HELP: &str = "Examples:
   registryctl doctor
@@ -50,7 +50,7 @@ The command changes nothing.";
 /// arrived.
 const NODE_TIMEOUT_MAX: Duration = Duration::from_secs(4);
 
-/// How often the checks run if the leader changes meanwhile.
+/// How often the checks run if their [`Basis`] changes meanwhile.
 const EXAMINATIONS_MAX: usize = 2;
 
 /// The number of consequences that the text has below a finding. JSON has all.
@@ -127,20 +127,30 @@ pub fn problems<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Vec<String>>
     })
 }
 
-/// Examines the cluster under one leader. A check that fails during an election reports nothing, and a new leader does not yet
-/// know which programs are silent, so results from both sides of an election could miss a lasting fault.
+/// What must not change during the checks, because results from both sides of the change could miss a lasting fault.
+#[derive(Default, PartialEq)]
+struct Basis {
+    /// A check that fails during an election reports nothing, and a new leader does not yet know which programs are silent.
+    term: u64,
+    /// A drain turns a host's problems into warnings, and other checks then report the harm to the site.
+    drained_hosts: Vec<String>,
+}
+
+/// Examines the cluster on one [`Basis`].
 ///
 /// `unchecked` is the severity if that does not succeed, or if the services cannot be read.
 async fn examine(session: &Session<'_>, unchecked: Severity) -> Vec<Entry> {
     let mut entries = Vec::new();
     for _ in 0..EXAMINATIONS_MAX {
-        let first_term;
-        (entries, first_term) = Box::pin(examine_once(session, unchecked)).await;
+        let first;
+        (entries, first) = Box::pin(examine_once(session, unchecked)).await;
         if entries.iter().any(|entry| entry.finding.severity == Severity::Problem) {
             return entries;
         }
-        let status = Box::pin(session.client.status()).await;
-        if status.is_ok_and(|status| status.value.leader_id != 0 && status.value.term == first_term) {
+        let (status, drained) =
+            tokio::join!(Box::pin(session.client.status()), drains::drained(&session.client));
+        let term = status.ok().filter(|status| status.value.leader_id != 0).map(|status| status.value.term);
+        if term.is_some_and(|term| first == Basis { term, drained_hosts: drained.into_keys().collect() }) {
             return entries;
         }
     }
@@ -148,7 +158,7 @@ async fn examine(session: &Session<'_>, unchecked: Severity) -> Vec<Entry> {
         check: "quorum",
         about: About::Cluster,
         severity: unchecked,
-        message: "the leader has changed or stopped responding during the checks, so some are incomplete"
+        message: "the checks are incomplete, because the leader stopped responding, or it or the drained hosts changed"
             .to_owned(),
         remedy: "run doctor again; if this persists, see the nodes' logs".to_owned(),
     };
@@ -156,21 +166,22 @@ async fn examine(session: &Session<'_>, unchecked: Severity) -> Vec<Entry> {
     entries
 }
 
-/// Also returns the leader's term at the start of the checks.
-async fn examine_once(session: &Session<'_>, unchecked: Severity) -> (Vec<Entry>, u64) {
+/// Also returns the basis at the start of the checks.
+async fn examine_once(session: &Session<'_>, unchecked: Severity) -> (Vec<Entry>, Basis) {
     // Where clusters are mixed, the one with most of the addresses is examined, and the others are named.
     let members = internal::survey(&session.client).and_then(|()| session.client.members());
     match Box::pin(members).await {
         Ok(members) => {
             // This may wait after an election, which would outdate the other observations.
             let services = Box::pin(availability::read(session)).await;
-            let (cluster, counted, notes, certificates, expired) = tokio::join!(
+            let (cluster, counted, notes, certificates, expired, drained) = tokio::join!(
                 Box::pin(observe(session, members.cluster_id, members.value)),
                 Box::pin(session.client.traffic(TrafficQuery::default())),
                 Box::pin(crate::traffic::notes(session, "")),
                 // Reading them needs the grant `certificates` and a current registry.
                 Box::pin(Overview::read(&session.client)),
                 Box::pin(expired::read(&session.client, None)),
+                drains::drained(&session.client),
             );
             let mut findings = checks::judge(&cluster);
             findings.extend(history::judge(&cluster));
@@ -207,7 +218,8 @@ async fn examine_once(session: &Session<'_>, unchecked: Severity) -> (Vec<Entry>
             }
             let leaders = cluster.responding().filter(|(_, facts)| facts.status.leader_id != 0);
             let term = leaders.map(|(_, facts)| facts.status.term).max();
-            (absent_hosts::group(findings, &states), term.unwrap_or(0))
+            let basis = Basis { term: term.unwrap_or(0), drained_hosts: drained.into_keys().collect() };
+            (absent_hosts::group(findings, &states), basis)
         }
         Err(error) => {
             let is_silent =
@@ -226,7 +238,7 @@ async fn examine_once(session: &Session<'_>, unchecked: Severity) -> (Vec<Entry>
                 message,
                 remedy,
             };
-            (vec![finding.into()], 0)
+            (vec![finding.into()], Basis::default())
         }
     }
 }
