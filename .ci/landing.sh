@@ -79,7 +79,7 @@ cpu_bound_steps() {
     fi
     if selected tests && [[ $profile == checked ]]; then
         # With the examples, the dependencies have the features that clippy has just checked.
-        step "the quick tier compiles without the system tier" cargo check --workspace --test it --features cluster/examples
+        step "the quick tier compiles without the system tier" cargo check --workspace --tests --features cluster/examples
     fi
     # The release suite runs all of `cargo sim`, which also checks that every kind of event occurs.
     if selected simulation; then

@@ -63,6 +63,7 @@ mod min_drain;
 mod one_way_partition;
 #[cfg(feature = "system-tests")]
 mod packing;
+#[cfg(feature = "system-tests")]
 mod pipeline;
 #[cfg(feature = "system-tests")]
 mod progress;
