@@ -1,6 +1,7 @@
 //! Waits for a deploy barrier, as a series of short calls that can each go to another node.
 
 mod budget_wait;
+mod in_use;
 mod report;
 
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use proto::registry::v1 as wire;
 use tokio::time::{Instant, sleep};
 
 use self::budget_wait::BudgetWait;
+use self::in_use::InUseSince;
 pub use self::report::{BarrierOutcome, BarrierReport, Budget, Unconfirmed};
 use crate::failover::{Dispatcher, final_error};
 use crate::transport::call::Call;
@@ -48,6 +50,8 @@ pub struct Barrier {
     reg_rev: u64,
     force: bool,
     reachable_only: bool,
+    /// Whether the instance stops when the wait ends.
+    is_retirement: bool,
 }
 
 /// What a barrier waits for.
@@ -63,6 +67,7 @@ impl Barrier {
     pub(crate) fn new(dispatcher: Arc<Dispatcher>, subject: Subject) -> Barrier {
         Barrier {
             dispatcher,
+            is_retirement: matches!(subject, Subject::Retired { .. }),
             subject,
             deadline: DEADLINE_DEFAULT,
             reg_rev: 0,
@@ -125,6 +130,7 @@ impl Barrier {
         self.pin_registration().await?;
         let (mut end, mut last_response) = (Instant::now() + self.deadline, Instant::now());
         let mut budget_wait = BudgetWait::new(last_response);
+        let mut in_use = InUseSince::default();
         let mut may_have_drained = false;
         // The last report that waited for `min_drain`, and when that time ends.
         let mut min_drain: Option<(BarrierReport, Instant)> = None;
@@ -143,8 +149,9 @@ impl Barrier {
                     }
                     min_drain = report.min_drain_left().map(|left| (report.clone(), last_response + left));
                     end = min_drain.as_ref().map_or(end, |(_, until)| end.max(*until));
+                    let time_left = in_use.time_left(&report, self.deadline, last_response);
                     if last_response >= end {
-                        return Ok(report);
+                        return Ok(BarrierReport { time_left, ..report });
                     }
                     progress(&report);
                 }
@@ -168,10 +175,9 @@ impl Barrier {
         }
     }
 
-    /// Returns whether `error` counts as an outage of the registry. A retirement outlasts an access error, as the lease does,
-    /// because the instance stops when the wait ends.
+    /// Returns whether `error` counts as an outage of the registry. A retirement outlasts an access error, as the lease does.
     fn is_outage(&self, error: &Error) -> bool {
-        error.is_retryable() || (error.is_access_error() && matches!(self.subject, Subject::Retired { .. }))
+        error.is_retryable() || (error.is_access_error() && self.is_retirement)
     }
 
     /// Looks up the fencing token for a drain. Without it, a later call could drain the instance's successor.

@@ -148,6 +148,52 @@ impl fmt::Display for MinDrainLeft {
     }
 }
 
+/// Why a barrier does not know that a participant has applied a revision of the catalog.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "each variant describes its fields")]
+pub enum Lag {
+    /// It has been silent for some seconds.
+    Unreachable { seconds: u64 },
+    /// The current leader has no report from it.
+    NoReport,
+    /// It has `applied` an earlier revision than the `needed` one, or 0 if it has no catalog.
+    Behind { applied: u64, needed: u64 },
+}
+
+impl Lag {
+    const NO_REPORT: &str = "has not reported to the current leader yet";
+    const NO_CATALOG: &str = "has no catalog of this cluster yet";
+
+    /// Returns `None` for another reason. The text for a participant without a catalog gives 0 for both revisions.
+    pub fn parse(text: &str) -> Option<Lag> {
+        if let Some(time) = text.strip_prefix("unreachable for ") {
+            return Some(Lag::Unreachable { seconds: time.strip_suffix(" s")?.parse().ok()? });
+        }
+        match text {
+            Self::NO_REPORT => Some(Lag::NoReport),
+            Self::NO_CATALOG => Some(Lag::Behind { applied: 0, needed: 0 }),
+            _ => {
+                let (applied, needed) =
+                    text.strip_prefix("has applied revision ")?.split_once(", not yet ")?;
+                Some(Lag::Behind { applied: applied.parse().ok()?, needed: needed.parse().ok()? })
+            }
+        }
+    }
+}
+
+impl fmt::Display for Lag {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Lag::Unreachable { seconds } => write!(out, "unreachable for {seconds} s"),
+            Lag::NoReport => out.write_str(Self::NO_REPORT),
+            Lag::Behind { applied: 0, .. } => out.write_str(Self::NO_CATALOG),
+            Lag::Behind { applied, needed } => {
+                write!(out, "has applied revision {applied}, not yet {needed}")
+            }
+        }
+    }
+}
+
 /// A certificate that is pending although no order has failed, as the reason of a balancer's problem.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PendingOrder<'a> {

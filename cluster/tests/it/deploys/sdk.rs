@@ -68,6 +68,31 @@ fn registration_waits_for_participants_over_both_protocols() {
 }
 
 #[test]
+fn requests_of_a_balancer_that_applies_the_drain_late_have_the_whole_deadline() {
+    with_cluster(only_a_node("sdk_late_drain"), async |cluster| {
+        let client = client(cluster);
+        let participant = client.participate("edge", None);
+        participant.joined().await;
+        let instance = Instance::new("pay", "127.0.0.1", 9).id("pay-1").meta("flux-deadline", "6s");
+        let registration = client.register(instance).await.expect("valid");
+        let balancer = async {
+            tokio::time::sleep(Duration::from_secs(4)).await;
+            let revision = client.list(None).await.expect("the registry responds").revision;
+            participant.report(|report| {
+                report.set_revision(revision);
+                report.in_use("pay-1", "1 request in flight");
+            });
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            assert_eq!(instances(cluster).await.len(), 1, "the instance has left with a request open");
+            participant.report(|report| report.clear("pay-1"));
+        };
+        let (result, ()) = tokio::join!(registration.shutdown(ShutdownOptions::default()), balancer);
+        result.expect("it shuts down");
+        assert_eq!(instances(cluster).await, []);
+    });
+}
+
+#[test]
 fn shutdown_goes_ahead_when_min_ready_is_not_met() {
     with_cluster(only_a_node("sdk_min_ready"), async |cluster| {
         let client = client(cluster);

@@ -26,6 +26,9 @@ pub struct BarrierReport {
     pub warnings: Vec<String>,
     /// Set if the outcome is [`BarrierOutcome::BudgetNotMet`].
     pub budget: Option<Budget>,
+    /// What is left of the deadline for the requests of the participant that has applied a drain last.
+    #[serde(skip)]
+    pub(crate) time_left: Duration,
 }
 
 /// Whether a barrier holds.
@@ -106,6 +109,7 @@ impl From<wire::BarrierResponse> for BarrierReport {
             lost: convert(response.lost),
             warnings: response.warnings,
             budget: response.budget.map(|wire::Budget { min_ready, ready }| Budget { min_ready, ready }),
+            time_left: Duration::ZERO,
         }
     }
 }

@@ -16,7 +16,7 @@ pub(crate) fn of(instance: &Instance) -> DrainDeadline {
 }
 
 /// Calls `drain` with the time that every request has. If that is not enough, calls it again with the rest of the time
-/// that the response timeout of `service` allows.
+/// that the response timeout of `service` allows. The time of a request counts from when its balancer has applied the drain.
 pub(crate) async fn drain_within<F: Future<Output = Result<BarrierReport, Error>>>(
     dispatcher: &Dispatcher,
     service: &str,
@@ -28,7 +28,7 @@ pub(crate) async fn drain_within<F: Future<Output = Result<BarrierReport, Error>
         return Ok(report);
     }
     let timeout = Box::pin(response_timeout(dispatcher, service)).await;
-    let rest = deadline.of_pending(timeout).saturating_sub(deadline.duration());
+    let rest = deadline.of_pending(timeout).saturating_sub(deadline.duration()) + report.time_left;
     if rest.is_zero() { Ok(report) } else { Box::pin(drain(rest)).await }
 }
 

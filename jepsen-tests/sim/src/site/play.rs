@@ -118,6 +118,12 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
         finish(&mut world, cuts).await;
         settle(&mut world, &site).await;
     }
+    if site.one_in(4) && !world.has_failed() {
+        let mut stop = JoinSet::new();
+        stop.spawn_local(stop_during_short_cut(site.clone()));
+        finish(&mut world, stop).await;
+        settle(&mut world, &site).await;
+    }
     Report {
         violations: site.checker.violations(),
         hash: world.trace.hash(),
@@ -218,6 +224,23 @@ async fn let_leases_expire(site: Rc<Site>, unit: Rc<Unit>) {
     site.links.set_fault(unit.party, Some(LinkFault::Cut));
     unit.faults.during(sleep(EXPIRY_TIME)).await;
     site.links.set_fault(unit.party, None);
+}
+
+/// Stops a supervisor of a site at rest, while a balancer that learns of the drain late sends it long requests.
+async fn stop_during_short_cut(site: Rc<Site>) {
+    let (unit, balancer) = (site.pick(&site.units), site.pick(&site.proxies));
+    site.note(balancer.party, "its link is cut while a supervisor is stopped");
+    site.count("late drains");
+    site.links.set_fault(balancer.party, Some(LinkFault::Cut));
+    site.has_long_requests.set(true);
+    unit.process.borrow().iter().for_each(|process| process.signals.stop.cancel());
+    unit.slots.iter().for_each(|slot| drop(slot.serves.take()));
+    balancer.faults.during(sleep(site.millis(4_000..10_000))).await;
+    site.has_long_requests.set(false);
+    site.links.set_fault(balancer.party, None);
+    for copy in site.copies_of(&unit) {
+        copy.exited.cancelled().await;
+    }
 }
 
 async fn break_links_of_balancers(site: Rc<Site>) {

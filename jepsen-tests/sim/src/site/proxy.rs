@@ -122,7 +122,8 @@ async fn attempt(site: Rc<Site>, party: Party, address: Arc<str>) -> Attempt {
     if timeout(RESPONSE_TIMEOUT, hangs::wait_while(&copy, &[Condition::Hung])).await.is_err() {
         return Attempt::TimedOut;
     }
-    let duration = site.millis(if site.one_in(25) { 500..5_000 } else { 1..100 });
+    let usual = if site.one_in(25) { 500..5_000 } else { 1..100 };
+    let duration = site.millis(if site.has_long_requests.get() { 25_000..28_000 } else { usual });
     match copy.exited.run_until_cancelled(sleep(duration)).await {
         None => Attempt::Broke,
         Some(()) if copy.is_broken() => Attempt::Answered(StatusCode::INTERNAL_SERVER_ERROR),

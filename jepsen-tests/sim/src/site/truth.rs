@@ -41,6 +41,8 @@ pub struct Site {
     pub registry_faults: Disturbance,
     /// Cancelled when no further faults and commands begin.
     pub calm: CancellationToken,
+    /// Whether new requests take almost the whole deadline of a drain.
+    pub has_long_requests: Cell<bool>,
     pub counts: RefCell<BTreeMap<String, u64>>,
 }
 
@@ -249,6 +251,7 @@ impl Site {
             listeners: Arc::default(),
             registry_faults: Disturbance::default(),
             calm: CancellationToken::new(),
+            has_long_requests: Cell::default(),
             counts: RefCell::default(),
         })
     }

@@ -35,6 +35,20 @@ fn bad_status_is_recognised_without_the_end_of_its_text() {
 }
 
 #[test]
+fn lags_of_participants_keep_their_wording() {
+    for (lag, text) in [
+        (Lag::Unreachable { seconds: 4 }, "unreachable for 4 s"),
+        (Lag::NoReport, "has not reported to the current leader yet"),
+        (Lag::Behind { applied: 0, needed: 0 }, "has no catalog of this cluster yet"),
+        (Lag::Behind { applied: 7, needed: 9 }, "has applied revision 7, not yet 9"),
+    ] {
+        assert_eq!(lag.to_string(), text);
+        assert_eq!(Lag::parse(text), Some(lag));
+    }
+    assert_eq!(Lag::parse("2 requests in flight"), None);
+}
+
+#[test]
 fn refusals_of_routes_keep_their_wording() {
     for (refusal, text) in [
         (

@@ -6,7 +6,7 @@ use std::{
 };
 
 use failpoints::Bug;
-use flux_records::released_texts::MinDrainLeft;
+use flux_records::released_texts::{Lag, MinDrainLeft};
 use registry_catalog::{Catalog, Health, InstanceId, Refusal, ServiceName, Spec, Status};
 use serde::{Deserialize, Serialize};
 
@@ -115,12 +115,9 @@ impl Reason<'_> {
     /// `needed` is the catalog revision that the participant must apply.
     pub(super) fn describe(&self, entry: &Entry, needed: u64, now: Instant) -> String {
         match self {
-            Reason::Silent => {
-                format!("unreachable for {} s", entry.silence(now).as_secs())
-            }
-            Reason::NoReport => "has not reported to the current leader yet".to_owned(),
-            Reason::Behind(0) => "has no catalog of this cluster yet".to_owned(),
-            Reason::Behind(applied) => format!("has applied revision {applied}, not yet {needed}"),
+            Reason::Silent => Lag::Unreachable { seconds: entry.silence(now).as_secs() }.to_string(),
+            Reason::NoReport => Lag::NoReport.to_string(),
+            Reason::Behind(applied) => Lag::Behind { applied: *applied, needed }.to_string(),
             Reason::Described(reason) => (*reason).to_owned(),
         }
     }
