@@ -484,7 +484,10 @@ impl RunningDeploy {
     /// Returns the next transition of a decided deploy, or what it waits for.
     fn wind_down(&mut self, rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>) -> Next {
         let lasted = view.now - self.began;
+        // The barrier protects the requests at the losing copies. If there are none, the old copies need not stay stopped for it.
+        let may_start_old = rows.versions.orders.stops_old && !rows.versions.has_candidate;
         match self.confirm(deploy, view) {
+            Shares::Awaited(_) if may_start_old => {}
             Shares::Awaited(waiting) if lasted < BARRIER_MAX => return Next::WaitFor(waiting),
             Shares::Awaited(waiting) => {
                 self.note(format!("the balancers did not confirm the last shares: {waiting}"));

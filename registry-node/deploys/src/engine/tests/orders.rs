@@ -327,6 +327,26 @@ fn a_rollback_holds_the_requests_for_the_only_host_if_it_vanishes_without_a_copy
 }
 
 #[test]
+fn a_rollback_before_the_new_version_has_started_brings_the_old_copies_back_without_a_barrier() {
+    let mut world = World::supervised(&["a", "b"], &profile());
+    world.deploy("v2", DeployPlan { stop_first: true, ..plan() }).unwrap();
+    while world.events.is_empty() {
+        world.tick();
+    }
+    world.host("b").is_silent = true;
+    world.pass(2 * SECOND);
+    assert_eq!(world.events.join(", "), "pause, a stop v1");
+
+    (world.applies_settings, world.host("b").is_silent) = (false, false);
+    world.request(ROLL_BACK).unwrap();
+    world.pass(2 * SECOND);
+    assert!(world.events.contains(&"a start v1".to_owned()), "{:?}", world.events);
+    assert_eq!(world.latest().stage().phase, Phase::RollingBack);
+    world.applies_settings = true;
+    world.reach(Phase::Done, 0);
+}
+
+#[test]
 fn a_deploy_and_an_operator_do_not_lift_each_others_pause() {
     let mut world = World::supervised(&["a"], &Profile { stop_first: true, ..profile() });
     let stop = Pause::Stopped { message: String::new(), allow: Vec::new() }.encode();
