@@ -60,6 +60,11 @@ async fn two_hosts(test: &str) -> (Machine, Machine) {
     (first, second)
 }
 
+async fn await_lost_balancer(operator: &Machine) {
+    let is_lost = async || operator.ctl("balancers").await.out.contains("lost");
+    eventually("the balancer is lost", TIMEOUT, is_lost).await;
+}
+
 async fn await_state(operator: &Machine, state: &str) {
     let has_state = async || operator.json("hosts").await["hosts"][1]["state"] == state;
     eventually(&format!("the second host is {state}"), TIMEOUT, has_state).await;
@@ -75,10 +80,7 @@ fn dead_host_is_one_problem_and_stops_the_heartbeats_until_it_is_drained() {
 
         second.kill().await;
         await_state(&first, "down").await;
-        eventually("the balancer is lost", TIMEOUT, async || {
-            first.ctl("balancers").await.out.contains("lost")
-        })
-        .await;
+        await_lost_balancer(&first).await;
         let report = first.ctl("doctor").await.out;
         let problems = Vec::from_iter(report.lines().filter(|line| line.starts_with("PROBLEM")));
         assert!(matches!(problems[..], [only] if only.contains("second is down")), "{report}");
@@ -167,10 +169,7 @@ fn drain_during_the_checks_does_not_hide_the_loss_of_the_last_balancer() {
         second.start_balancer();
         eventually("there is no problem", TIMEOUT, async || first.ctl("doctor").await.code == 0).await;
         second.kill().await;
-        eventually("the balancer is lost", TIMEOUT, async || {
-            first.ctl("balancers").await.out.contains("lost")
-        })
-        .await;
+        await_lost_balancer(&first).await;
         let began = Instant::now();
         first.ctl("doctor").await;
         let duration = began.elapsed();

@@ -158,7 +158,7 @@ async fn examine(session: &Session<'_>, unchecked: Severity) -> Vec<Entry> {
         check: "quorum",
         about: About::Cluster,
         severity: unchecked,
-        message: "the checks are incomplete, because the leader stopped responding, or it or the drained hosts changed"
+        message: "some checks are incomplete: while they ran, the leader changed or stopped responding, or a host was drained or resumed"
             .to_owned(),
         remedy: "run doctor again; if this persists, see the nodes' logs".to_owned(),
     };
@@ -191,7 +191,7 @@ async fn examine_once(session: &Session<'_>, unchecked: Severity) -> (Vec<Entry>
             let mut states = Vec::new();
             // Without a leader, which `quorum` reports, each further check would only wait for its timeout.
             if services.is_ok() || cluster.responding().any(|(_, facts)| facts.status.ready) {
-                findings.extend(Box::pin(hosts::examine(session)).await);
+                findings.extend(Box::pin(hosts::examine(session, &drained)).await);
                 findings.extend(
                     Box::pin(stale_balancers::examine(
                         &session.client,
@@ -199,7 +199,7 @@ async fn examine_once(session: &Session<'_>, unchecked: Severity) -> (Vec<Entry>
                     ))
                     .await,
                 );
-                findings.extend(Box::pin(instances::examine(&session.client, &expired)).await);
+                findings.extend(Box::pin(instances::examine(&session.client, &expired, &drained)).await);
                 // If the leader cannot be asked, the check of the balancers says so.
                 findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
                 findings.extend(Box::pin(pauses::examine(&session.client)).await);
@@ -211,7 +211,7 @@ async fn examine_once(session: &Session<'_>, unchecked: Severity) -> (Vec<Entry>
                 findings.extend(Box::pin(policies::examine(&session.client)).await);
                 findings.extend(Box::pin(settings::examine(session)).await);
                 findings.extend(Box::pin(tcp_ports::examine(&session.client)).await);
-                findings.extend(Box::pin(entry::examine(session)).await);
+                findings.extend(Box::pin(entry::examine(session, &drained)).await);
                 findings.extend(Box::pin(history::examine(&session.client)).await);
                 // This comes last, so that it knows of each host whose absence another check has noticed.
                 states = host_list::states(session).await;

@@ -5,26 +5,27 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use flux_records::FloatingAddress;
+use flux_records::drain::HostDrain;
 use flux_records::floating::Obstacle;
 use flux_session::Session;
 use flux_session::registry::host_list::{fetch_brief, has_role};
 use tokio::time::sleep;
 
 use super::checks::{About, Finding, Severity};
+use crate::balancers;
 use crate::floating::{self, Holders};
-use crate::{balancers, drains};
 
 /// How long an address that is moving has no holder or two, and how long a host takes to become a candidate.
 const MOVE_TIME: Duration = Duration::from_secs(3);
 
 /// Returns no finding if the reports cannot be read.
-pub(super) async fn examine(session: &Session<'_>) -> Vec<Finding> {
+pub(super) async fn examine(session: &Session<'_>, drained: &BTreeMap<String, HostDrain>) -> Vec<Finding> {
     let client = &session.client;
     let all = floating::read(client).await.unwrap_or_default();
     if all.is_empty() {
         return Vec::new();
     }
-    let drained: BTreeSet<String> = drains::drained(client).await.into_keys().collect();
+    let drained: BTreeSet<String> = drained.keys().cloned().collect();
     // Another check names the hosts whose balancer is not connected.
     let roster = Box::pin(balancers::with_stopped(client)).await.map(|it| it.value).unwrap_or_default();
     let is_connected = |name: &str| {

@@ -1,21 +1,23 @@
 //! Finds the hosts whose balancer the registry does not hear from, although the roster lists none as silent, and a
 //! site that has routes but no balancer left.
 
+use std::collections::BTreeMap;
+
 use flux_client::{ParticipantInfo, ParticipantState};
+use flux_records::drain::HostDrain;
 use flux_session::Session;
 use flux_session::registry::host_list::{fetch_brief, has_role};
 
 use super::checks::{About, Finding, Severity};
-use crate::{balancers, drains};
+use crate::balancers;
 
 /// If the lists cannot be read, the check of the balancers says so.
-pub(super) async fn examine(session: &Session<'_>) -> Vec<Finding> {
+pub(super) async fn examine(session: &Session<'_>, drained: &BTreeMap<String, HostDrain>) -> Vec<Finding> {
     let (Ok(hosts), Ok(roster)) =
         tokio::join!(fetch_brief(session), Box::pin(balancers::with_stopped(&session.client)))
     else {
         return Vec::new();
     };
-    let drained = drains::drained(&session.client).await;
     let mut findings = Vec::new();
     for host in hosts.iter().filter(|host| has_role(host, "balancer") || has_role(host, "internal")) {
         let name = &host.name;

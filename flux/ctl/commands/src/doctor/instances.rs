@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use flux_client::internal::is_retiring;
 use flux_client::{Client, Instance, Status};
+use flux_records::drain::HostDrain;
 use flux_records::slot::SLOT_KEY;
 use flux_session::flags::instance::TURN_SERVICE;
 use flux_session::output::time;
@@ -17,7 +18,11 @@ use crate::expired::Served;
 const NAMED_MAX: usize = 5;
 
 /// Returns no finding if the registry cannot be read, which other checks report.
-pub(super) async fn examine(client: &Client, expired: &[Served]) -> Vec<Finding> {
+pub(super) async fn examine(
+    client: &Client,
+    expired: &[Served],
+    drained: &BTreeMap<String, HostDrain>,
+) -> Vec<Finding> {
     let listed = Box::pin(client.list(None)).await.map(|answer| answer.value).unwrap_or_default();
     let mut findings = Vec::new();
     for (service, ids) in by_service(expired.iter().map(|it| (&it.instance.service, &it.instance.id))) {
@@ -32,7 +37,6 @@ pub(super) async fn examine(client: &Client, expired: &[Served]) -> Vec<Finding>
                 .to_owned(),
         });
     }
-    let drained = Box::pin(drains::drained(client)).await;
     findings.extend(drained.iter().map(|(host, drain)| {
         Finding {
             check: "instances",
