@@ -119,7 +119,9 @@ pub(super) fn was_on_trial(log: &SiteLog, copy: &Process, during: Range<u64>) ->
     let mut promotions = replacements.clone().filter_map(|it| it.deploy.as_ref()?.promoted);
     replacements.any(|it| {
         let trial = it.during.start..concluded(log, copy.service, it);
-        trial.contains(&copy.started) && during.start < trial.end
+        // A copy of the old version can restart during a deploy.
+        let is_its_copy = it.action != Action::Deploy(copy.service) || it.words.contains(&copy.version);
+        is_its_copy && trial.contains(&copy.started) && during.start < trial.end
     }) && !promotions.any(|at| (copy.started..during.end).contains(&at))
 }
 
