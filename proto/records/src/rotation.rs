@@ -92,3 +92,9 @@ pub fn is_replaced(version: &str, members: &[Member<'_>], recent: &Shares) -> bo
     let registered = || members.iter().filter(|member| !member.is_expired);
     registered().any(|member| member.is_healthy) && registered().all(|member| member.version != version)
 }
+
+/// Whether a replaced `version` returns if its successors stop within [`TOGETHER`] of its expiry. Unless the `recent` shares
+/// have left it out, they may only be copies on trial that have registered again first.
+pub fn may_return(version: &str, recent: &Shares) -> bool {
+    recent.is_empty() || has_share(recent, version)
+}

@@ -155,15 +155,21 @@ impl State {
     /// Takes back the recently dropped instances of each service in which the expired ones are the majority by now.
     fn recall_dropped(&mut self, now: Instant) {
         self.expired.dropped.retain(|_, dropped| now < dropped.at + TOGETHER);
-        let mut services = BTreeMap::new();
+        let (mut services, mut replaced) = (BTreeMap::new(), BTreeMap::new());
+        let mut candidates = Vec::new();
         for Dropped { record, .. } in self.expired.dropped.values() {
+            if *replaced.entry((&record.service, &record.version)).or_insert_with(|| self.is_replaced(record))
+            {
+                continue;
+            }
+            candidates.push(record);
             let members = services.entry(&record.service).or_insert_with(|| self.members(&record.service));
             members.push(Member { version: &record.version, is_expired: true, is_healthy: true });
         }
         services.retain(|service, members| rotation::keeps_expired(members, self.shares(service)));
-        let services = BTreeSet::from_iter(services.into_keys().cloned());
-        let returning =
-            self.expired.dropped.extract_if(.., |_, dropped| services.contains(&dropped.record.service));
+        candidates.retain(|record| services.contains_key(&record.service));
+        let ids = BTreeSet::from_iter(candidates.into_iter().map(|record| record.id.clone()));
+        let returning = self.expired.dropped.extract_if(.., |id, _| ids.contains(id));
         for (id, Dropped { at, record, .. }) in Vec::from_iter(returning) {
             let service = record.service.clone();
             // It is not new at its address, where its process may have other services.
@@ -213,7 +219,9 @@ impl State {
             let is_needed = || rotation::keeps_expired(&self.members(service), self.shares(service));
             let why = if member.expired_at.is_some_and(|at| now.saturating_duration_since(at) >= limit) {
                 Some("keepExpired has passed")
-            } else if *replaced.entry(version).or_insert_with(|| self.is_replaced(member)) {
+            } else if *replaced.entry(version).or_insert_with(|| self.is_replaced(&member.record)) {
+                let may_return = rotation::may_return(&member.record.version, self.shares(service));
+                spare.extend(member.expired_at.filter(|_| may_return).map(|at| Dropped::of(member, at)));
                 Some("another version has replaced it")
             } else if self.has_successor(member, now) {
                 Some("another instance has registered at its address")
@@ -280,14 +288,15 @@ impl State {
                 .any(|it| it.expired_at.is_none() && it.record.incarnation > record.incarnation)
     }
 
-    /// Iterates over the selectors of all routes that reach `member`.
-    fn selectors_for<'a>(&'a self, member: &'a EndpointState) -> impl Iterator<Item = &'a Selector> {
-        let (routes, service) = (self.pools.routes(), &member.endpoint.service);
+    /// Iterates over the selectors of all routes that reach `record` of `service`.
+    fn selectors_for<'a>(
+        &'a self,
+        service: &'a Arc<str>,
+        record: &'a Record,
+    ) -> impl Iterator<Item = &'a Selector> {
+        let routes = self.pools.routes();
         let registered = routes.subsets_of(service).map(|(subset, _)| &subset.selector);
-        routes
-            .selectors_of(service)
-            .chain(registered)
-            .filter(|selector| member.record.is_selected_by(selector))
+        routes.selectors_of(service).chain(registered).filter(|selector| record.is_selected_by(selector))
     }
 
     fn obstacle_to_keeping(&self, member: &EndpointState) -> Option<&'static str> {
@@ -295,20 +304,24 @@ impl State {
             return Some("it is not checked any more");
         }
         // A former primary still passes its health check.
-        let is_tagged = self.selectors_for(member).any(|selector| selector.tag.is_some());
+        let is_tagged = self
+            .selectors_for(&member.endpoint.service, &member.record)
+            .any(|selector| selector.tag.is_some());
         (is_tagged && !failpoints::is(Bug::TaggedExpiredKept)).then_some("a route selects it by a tag")
     }
 
-    /// Returns whether other versions have taken over from that of `member`.
-    fn is_replaced(&self, member: &EndpointState) -> bool {
-        let Record { service, version, .. } = &*member.record;
+    /// Returns whether other versions have taken over from that of `record`.
+    fn is_replaced(&self, record: &Record) -> bool {
+        let Record { service, version, .. } = record;
         let has_share =
             self.pools.traffic().get(service).is_some_and(|all| rotation::has_share(all, version));
         let is_deploying = self.pools.deploys().get(service).is_some_and(|deploy| !deploy.is_standby);
-        if has_share || is_deploying || self.selectors_for(member).any(|selector| selector.version.is_some())
+        if has_share
+            || is_deploying
+            || self.selectors_for(&service.as_str().into(), record).any(|selector| selector.version.is_some())
         {
             return false;
         }
-        rotation::is_replaced(version, &self.members(&member.endpoint.service), self.shares(service))
+        rotation::is_replaced(version, &self.members(service), self.shares(service))
     }
 }

@@ -44,6 +44,8 @@ struct Entry {
     instance: Arc<Instance>,
     health: Health,
     expired_at: Option<Instant>,
+    /// Whether it has expired, and gets no requests while another version serves.
+    is_replaced: bool,
 }
 
 /// The open requests of one instance.
@@ -111,8 +113,8 @@ impl Pool {
         };
         let old = self.entries.remove(&instance.id).filter(is_same);
         let health = old.map_or_else(|| Health::new(now), |old| old.health);
-        self.entries
-            .insert(instance.id.clone(), Entry { instance: Arc::clone(instance), health, expired_at: None });
+        let entry = Entry { instance: Arc::clone(instance), health, expired_at: None, is_replaced: false };
+        self.entries.insert(instance.id.clone(), entry);
         self.has_changed = true;
     }
 
@@ -126,8 +128,9 @@ impl Pool {
             return false;
         }
         let keeps_expired = self.review_expired(now);
-        let is_candidate =
-            |entry: &&Entry| entry.is_in_service() && (keeps_expired || entry.expired_at.is_none());
+        let is_candidate = |entry: &&Entry| {
+            entry.is_in_service() && !entry.is_replaced && (keeps_expired || entry.expired_at.is_none())
+        };
         let candidates = self.entries.values().filter(is_candidate);
         self.choice =
             self.versions.choose(candidates.map(|entry| (&entry.instance, entry.health.verdict)).collect());

@@ -174,6 +174,30 @@ fn old_version_is_kept_only_while_it_has_a_share_or_no_successor() {
     assert_eq!(script.pool_after("40 tick"), "b");
 }
 
+/// After a rollback of the registry, a copy on trial registers again before the old ones, and is then drained.
+#[test]
+fn replaced_version_returns_if_its_successor_stops_within_a_minute() {
+    for (share, lines, expected) in [
+        (None, "40 tick, 50 tick", "b"),
+        (None, "40 drain b", "a* b"),
+        (Some(100), "40 drain b", "a* b"),
+        (Some(0), "40 drain b", "b"),
+        (None, "70000 drain b", "b"),
+    ] {
+        let mut script = serving("a");
+        script.put_record(Record { version: "v1".into(), ..record("a", None) });
+        if let Some(old) = share {
+            let shares = BTreeMap::from([("v1".to_owned(), old), ("v2".to_owned(), 100 - old)]);
+            script.state.set_traffic(Traffic::from([("web".to_owned(), shares)]), 1);
+        }
+        script.line("10 expire a");
+        script.state.set_traffic(Traffic::new(), 2);
+        script.put_record(Record { version: "v2".into(), ..record("b", None) });
+        assert_eq!(script.pool_after("20 tick, 30 ok b"), "b");
+        assert_eq!(script.pool_after(lines), expected, "{share:?}, {lines}");
+    }
+}
+
 #[test]
 fn version_without_a_share_does_not_return_when_every_host_has_expired() {
     use crate::pool::{Deploy, DeployPhase};

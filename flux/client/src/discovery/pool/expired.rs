@@ -42,18 +42,20 @@ impl Pool {
         if self.entries.values().all(|entry| entry.expired_at.is_none()) {
             return false;
         }
-        for id in self.disqualified(now) {
-            self.entries.remove(&id);
-        }
+        let (disqualified, replaced) = self.judge_expired(now);
+        self.entries.retain(|id, entry| {
+            entry.is_replaced = replaced.contains(id);
+            !disqualified.contains(id)
+        });
         let are_kept = rotation::keeps_expired(&self.members(), &self.versions.shares);
         // A minority waits, because the leases of the others may be about to expire too.
-        let limit = if are_kept { KEEP } else { TOGETHER };
-        self.entries.retain(|_, entry| entry.expired_at.is_none_or(|at| now < at + limit));
+        let limit = |entry: &Entry| if are_kept && !entry.is_replaced { KEEP } else { TOGETHER };
+        self.entries.retain(|_, entry| entry.expired_at.is_none_or(|at| now < at + limit(entry)));
         are_kept
     }
 
-    /// Returns the expired instances that have failed a check, or whose address or version has a successor.
-    fn disqualified(&self, now: Instant) -> Vec<String> {
+    /// Returns the expired instances that must leave, and those that may return if the successors of their version stop.
+    fn judge_expired(&self, now: Instant) -> (BTreeSet<String>, BTreeSet<String>) {
         let (expired, registered): (Vec<&Entry>, Vec<&Entry>) =
             self.entries.values().partition(|entry| entry.expired_at.is_some());
         let taken: BTreeSet<_> = registered.iter().map(|entry| &entry.instance.url).collect();
@@ -64,21 +66,24 @@ impl Pool {
         };
         let members = self.members();
         let mut replaced = BTreeMap::new();
-        let mut ids = Vec::new();
+        let (mut disqualified, mut waiting) = (BTreeSet::new(), BTreeSet::new());
         for Entry { instance, health, .. } in expired {
             let version = &instance.version;
             let is_replaced = *replaced.entry(version).or_insert_with(|| {
                 !rotation::has_share(shares, version) && rotation::is_replaced(version, &members, recent)
             });
-            if !health.seems_alive || taken.contains(&instance.url) || is_replaced {
-                ids.push(instance.id.clone());
+            let has_lost = is_replaced && !rotation::may_return(version, recent);
+            if !health.seems_alive || taken.contains(&instance.url) || has_lost {
+                disqualified.insert(instance.id.clone());
+            } else if is_replaced {
+                waiting.insert(instance.id.clone());
             }
         }
-        ids
+        (disqualified, waiting)
     }
 
     fn members(&self) -> Vec<Member<'_>> {
-        let members = self.entries.values().map(|entry| Member {
+        let members = self.entries.values().filter(|entry| !entry.is_replaced).map(|entry| Member {
             version: &entry.instance.version,
             is_expired: entry.expired_at.is_some(),
             is_healthy: entry.is_in_service() && entry.health.verdict == Verdict::Up,

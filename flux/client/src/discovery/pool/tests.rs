@@ -121,6 +121,8 @@ fn expired_instances_are_callable_while_they_outnumber_the_registered_ones() {
             ("put a1 b1 c1, expire a1, wait 70000, expire b1", "c1"),
             ("put a1, expire a1, put b1", "b1"),
             ("put a1 b1, expire a1 b1, put c2", "c2"),
+            ("put a1 b1, expire a1 b1, put c2, drain c2", "a1 b1"),
+            ("put a1 b1, expire a1 b1, put c2, wait 70000, drain c2", ""),
             ("put a1, expire a1, fail a1, wait 5000, heal a1, wait 9000", ""),
             ("put a1, refuse a1, wait 5000, heal a1, wait 2000, expire a1", ""),
             ("put a1, expire a1, silence a1, wait 9000, heal a1, wait 9000", ""),
