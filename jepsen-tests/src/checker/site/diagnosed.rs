@@ -30,7 +30,10 @@ pub(super) fn check(log: &SiteLog, harmed: &[&Request], verdicts: &mut Verdicts)
     let was_rewound = log.faults.iter().any(|it| matches!(it.effect, Effect::Rewind { .. }));
     let problems = log.diagnoses.iter().flat_map(|diagnosis| &diagnosis.problems);
     let mut problems = problems.filter(|it| !(was_rewound && it.check == "rollback"));
-    if let Some(Problem { check, message, .. }) = problems.find(|it| it.message.contains(CALLER_NAME)) {
+    // A barrier that waits for a balancer would not hold without the callers either. It lists the balancers first.
+    let blames_caller =
+        |it: &&Problem| it.message.contains(CALLER_NAME) && !it.message.contains("waiting for host-");
+    if let Some(Problem { check, message, .. }) = problems.find(blames_caller) {
         verdicts.report("Diagnosed", None, format!("doctor failed because of a caller: {check}: {message}"));
     }
     let Some(survey) = log.survey.as_ref().filter(|survey| differences(log, survey).is_empty()) else {

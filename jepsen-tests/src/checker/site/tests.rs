@@ -732,6 +732,9 @@ fn exit_of_a_caller_disturbs_neither_a_deploy_nor_doctor() {
     let mut blamed = exited().doctor(50, &["balancers"]);
     blamed.0.diagnoses[0].problems[0].message = format!("{CALLER_NAME} is lost");
     blamed.gives("Diagnosed");
+    let mut blamed = exited().doctor(50, &["copies"]);
+    blamed.0.diagnoses[0].problems[0].message = format!("waiting for {CALLER_NAME} (not in rotation)");
+    blamed.gives("Diagnosed");
 }
 
 #[test]
