@@ -231,6 +231,7 @@ async fn stop_during_short_cut(site: Rc<Site>) {
     let (unit, balancer) = (site.pick(&site.units), site.pick(&site.proxies));
     site.note(balancer.party, "its link is cut while a supervisor is stopped");
     site.count("late drains");
+    let copies = site.copies_of(&unit);
     site.links.set_fault(balancer.party, Some(LinkFault::Cut));
     site.has_long_requests.set(true);
     unit.process.borrow().iter().for_each(|process| process.signals.stop.cancel());
@@ -238,7 +239,7 @@ async fn stop_during_short_cut(site: Rc<Site>) {
     balancer.faults.during(sleep(site.millis(4_000..10_000))).await;
     site.has_long_requests.set(false);
     site.links.set_fault(balancer.party, None);
-    for copy in site.copies_of(&unit) {
+    for copy in copies {
         copy.exited.cancelled().await;
     }
 }
