@@ -46,8 +46,6 @@ pub use self::{
 pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
 /// A balancer is removed from the roster after this much silence. Until then, supervisors keep the copies that it knows.
 pub const REMOVE_AFTER: Duration = Duration::from_hours(24);
-/// How long a participant that has just connected may take to catch up and to finish its first health checks.
-const WARM_UP: Duration = Duration::from_secs(5);
 /// A longer gap between two ticks means that the leader could not receive acknowledgements.
 const STALL: Duration = Duration::from_secs(1);
 /// Maximum memory for the obstacles of all participants: about 10,000 each for 200 participants.
@@ -198,8 +196,6 @@ struct Entry {
     silent_before: Duration,
     /// The last two intervals between its acknowledgements.
     intervals: [Duration; 2],
-    /// Set while the participant is catching up: when it connected, and the catalog revision at that time.
-    warming: Option<(Instant, u64)>,
     /// The highest `seq` received, accepted or not.
     seen: u64,
     report: Option<Report>,
@@ -224,7 +220,7 @@ impl Tracker {
     pub fn new(catalog: &Catalog, lost_after: Duration, now: Instant, now_ms: u64) -> Tracker {
         let mut entries = BTreeMap::new();
         for (id, joined) in catalog.roster().iter().filter(|(_, joined)| joined.phase() != Phase::Stopped) {
-            let mut entry = Entry::new(joined, catalog.revision(), now);
+            let mut entry = Entry::new(joined, now);
             if let Some(presence) = joined.presence.as_ref().filter(|presence| presence.phase == Phase::Lost)
             {
                 entry.state = State::Lost;
@@ -271,7 +267,7 @@ impl Tracker {
                 Some(entry) if entry.participant.version == joined.version => {
                     Entry { participant: joined.clone(), ..entry }
                 }
-                _ => Entry::new(joined, joined.revision, now),
+                _ => Entry::new(joined, now),
             };
             self.entries.insert(id.clone(), entry);
         }
@@ -292,8 +288,7 @@ impl Tracker {
                 silent if silent >= entry.unreachable_after() => State::Unreachable,
                 _ => State::Connected,
             };
-            let warmed = entry.warming.take_if(|(since, _)| now >= *since + WARM_UP).is_some();
-            self.version += u64::from(std::mem::replace(&mut entry.state, state) != state || warmed);
+            self.version += u64::from(std::mem::replace(&mut entry.state, state) != state);
         }
         self.ready_sets.forget_unused(now);
     }
@@ -326,10 +321,7 @@ impl Tracker {
         entry.intervals = [entry.intervals[1], now.saturating_duration_since(entry.heard)];
         (entry.seen, entry.heard) = (ack.seq, now);
         entry.silent_before = Duration::ZERO;
-        if std::mem::replace(&mut entry.state, State::Connected) != State::Connected {
-            entry.warming = Some((now, catalog.revision()));
-            self.version += 1;
-        }
+        self.version += u64::from(std::mem::replace(&mut entry.state, State::Connected) != State::Connected);
         match entry.report.as_ref().map(|report| report.seq) {
             Some(accepted) if accepted == ack.seq => return Ok((Receipt::Accepted, None)),
             accepted if ack.base_seq != 0 && accepted != Some(ack.base_seq) => {
@@ -342,8 +334,6 @@ impl Tracker {
         let report = entry.report.get_or_insert_default();
         let before = report.revision;
         self.version += u64::from(report.update(ack) || first);
-        let is_warm = |revision: u64| report.revision >= revision && report.not_ready().next().is_none();
-        entry.warming.take_if(|(_, revision)| is_warm(*revision));
         let advanced = before > 0 && ack.revision > before && entry.participant.service.is_none();
         Ok((Receipt::Accepted, advanced.then_some(before + 1)))
     }
@@ -378,7 +368,7 @@ impl Tracker {
 }
 
 impl Entry {
-    fn new(participant: &Participant, revision: u64, now: Instant) -> Entry {
+    fn new(participant: &Participant, now: Instant) -> Entry {
         Entry {
             participant: participant.clone(),
             state: State::Connected,
@@ -386,7 +376,6 @@ impl Entry {
             heard: now,
             silent_before: Duration::ZERO,
             intervals: [Duration::ZERO; 2],
-            warming: Some((now, revision)),
             seen: 0,
             report: None,
             served: None,

@@ -1,8 +1,8 @@
 //! Decides whether a guarded drain may proceed under its service's `min_ready`.
 //!
 //! With a `min_ready` above 0, that many other instances must be ready, and so must one for each route that the instance
-//! serves. An instance that is not ready, or that gets no requests, drains at once. While the leader cannot tell, the
-//! instance neither counts as ready nor drains at once.
+//! serves. An instance that no balancer has in rotation, or that gets no requests, drains at once. While the leader cannot
+//! tell, the instance neither counts as ready nor drains at once.
 
 mod level_9;
 
@@ -16,7 +16,10 @@ use failpoints::Bug;
 use registry_catalog::{Catalog, InstanceId, Record, ServiceName, Status, tables::Table};
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, Failure, Need, ObstacleKind, Report, Shortage, State, Tracker, shortages::Supply};
+use super::{
+    Entry, Failure, Need, ObstacleKind, Report, Shortage, State, Tracker, selectors::Selection,
+    shortages::Supply,
+};
 
 /// A drain command lists this many instances beyond `min_ready`, in case some stop before it is applied.
 const SPARE: usize = 64;
@@ -195,22 +198,18 @@ impl Tracker {
         self.entries.values().filter(move |entry| entry.state == State::Connected && entry.sends_to(service))
     }
 
-    /// Returns whether a connected participant or the supervisor has reported that the record does not serve.
-    ///
-    /// A participant that has just connected may report that about every instance until it has caught up. Its old
-    /// revision therefore does not count, and its obstacle counts only if all others agree. Otherwise the start of one
-    /// balancer would release all waiting drains at once.
+    /// Returns whether the supervisor, or every connected balancer with a route to the record, has reported that it does not
+    /// serve. One balancer is not enough, because it may have just started or have a faulty link.
     fn is_known_not_ready(&self, record: &Record) -> bool {
         let (mut any, mut all) = (false, true);
         for entry in self.connected(record.service()) {
-            let report = catalog_report(entry);
-            let behind = report.is_some_and(|report| report.revision < record.mod_rev);
+            let report = catalog_report(entry).filter(|report| report.revision >= record.mod_rev);
             let obstacle = report.and_then(|report| report.obstacle(&record.spec.id, ObstacleKind::NotReady));
-            let warming = entry.warming.is_some_and(|(_, revision)| record.mod_rev <= revision);
-            if (behind || obstacle.is_some()) && !warming {
-                return true;
-            }
-            (any, all) = (true, all && !behind && obstacle.is_some());
+            let is_unrouted = report.and_then(|report| report.selectors.as_ref()).is_some_and(|it| {
+                it.select(record.service().as_str(), &record.spec.version) == Selection::None
+            });
+            any |= obstacle.is_some();
+            all &= obstacle.is_some() || is_unrouted || !entry.is_balancer();
         }
         let fails_own_check = record.spec.own_failure().is_some()
             && matches!(self.readiness(record), super::Readiness::Unhealthy(_));

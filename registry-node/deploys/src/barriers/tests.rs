@@ -265,19 +265,15 @@ fn a_new_leader_waits_for_reports_before_it_drains() {
 }
 
 #[test]
-fn only_a_settled_participant_releases_a_drain() {
+fn instance_drains_at_once_only_if_no_balancer_uses_it() {
     let mut leader = Leader::new(3, &["p", "q"]);
     leader.ack("q", &["a"]);
+    assert_eq!(leader.decision("a"), "wait", "it still serves the requests of p");
+    leader.ack("p", &["a"]);
     assert_eq!([leader.decision("a"), leader.decision("b")], ["at once", "wait"]);
     leader.join("new");
     leader.ack("new", &["a", "b", "c"]);
-    assert_eq!(leader.decision("b"), "wait", "the new balancer has not finished its health checks");
-    for _ in 0..WARM_UP.as_secs() {
-        leader.pass(1);
-        leader.ack("p", &[]);
-        leader.ack("new", &["b"]);
-    }
-    assert_eq!(leader.decision("b"), "at once");
+    assert_eq!([leader.decision("a"), leader.decision("b")], ["at once", "wait"]);
 }
 
 #[test]
