@@ -29,6 +29,9 @@ const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
 /// The longest that requests are held after a rollback of the registry, while their service has no healthy instance.
 const LOST_PAUSE_MAX: Duration = Duration::from_secs(60);
 
+/// How long after a new catalog the settings may still be out of date. They arrive on a stream of their own.
+const SETTINGS_LAG_MAX: Duration = Duration::from_secs(10);
+
 /// The rows of the table as JSON text, by service.
 pub type Rows = BTreeMap<String, String>;
 
@@ -37,6 +40,8 @@ pub struct PauseTracker {
     rows: Rows,
     /// They last for seconds, so the cache on disk omits them.
     gaps: Gaps,
+    /// The gaps that this balancer has begun by itself, and when they end.
+    own_gaps: Option<(Gaps, Instant)>,
     /// The key of the row that drains this balancer's host.
     drain_key: String,
     /// The addresses of every drained host, by the key of its row.
@@ -58,6 +63,7 @@ impl PauseTracker {
         PauseTracker {
             rows,
             gaps: Gaps::new(),
+            own_gaps: None,
             drain_key: HostDrain::key(name),
             drained_hosts,
             readiness,
@@ -147,8 +153,21 @@ impl PauseTracker {
                 self.rows.remove(&service);
             }
         }
-        state.set_gaps(&self.gaps);
+        self.publish_gaps(state);
         has_changed
+    }
+
+    /// Begins a gap for each service with a standby. Call it at a new catalog, in which that version may be the only one left.
+    pub fn await_settings(&mut self, state: &mut State, now: Instant) {
+        let standbys = state.deploys().iter().filter(|(_, deploy)| deploy.is_standby);
+        let services = standbys.map(|(service, _)| service.as_str().into()).collect();
+        self.own_gaps = Some((services, now + SETTINGS_LAG_MAX));
+        self.publish_gaps(state);
+    }
+
+    fn publish_gaps(&self, state: &mut State) {
+        let own = self.own_gaps.iter().flat_map(|(services, _)| services);
+        state.set_gaps(&self.gaps.iter().chain(own).cloned().collect());
     }
 
     fn note_host(&mut self, key: &str, row: Option<&String>, tables: &mut Tables) {
@@ -191,6 +210,9 @@ impl PauseTracker {
     /// Ends the lost pauses that are no longer needed, or have lasted long enough. Applies the drains of hosts to expired instances.
     pub fn review(&mut self, state: &mut State, now: Instant) {
         self.drained_hosts.values().for_each(|addresses| state.forget_dropped_at(addresses));
+        if self.own_gaps.take_if(|(_, end)| now >= *end).is_some() {
+            self.publish_gaps(state);
+        }
         self.lost.retain(|service, end| {
             let lasts = now < *end && !state.has_healthy_endpoint(service);
             if !lasts {

@@ -52,6 +52,23 @@ async fn hold_after_a_rollback_reaches_the_endpoints_that_exist() {
     assert_eq!(paused, [true]);
 }
 
+/// The catalog may show that the current version is gone, while the settings still have the other one on standby.
+#[tokio::test]
+async fn service_with_a_standby_has_a_gap_after_a_new_catalog() {
+    use crate::pool::{Deploy, DeployPhase};
+    let (mut control, now) = (control(None), Instant::now());
+    let (old, new, phase) = ("v2".to_owned(), "v1".to_owned(), DeployPhase::Trial(0));
+    let standby =
+        Deploy { id: 1, old, new, phase, pins: false, allows_status_change: false, is_standby: true };
+    control.state.set_deploys([("web".to_owned(), standby)].into());
+    control.apply_update(reset(7, &["a"]), now);
+    for (seconds, has_gap) in [(1, true), (11, false)] {
+        control.pauses.review(&mut control.state, now + Duration::from_secs(seconds));
+        control.publish();
+        assert_eq!(control.table.load().gaps.contains("web"), has_gap, "after {seconds} s");
+    }
+}
+
 /// The next process may start while the registry is down.
 #[tokio::test]
 async fn latest_catalog_is_saved_at_shutdown() {

@@ -26,6 +26,7 @@ impl Control {
         self.apply_change(change, now);
         self.pauses.hold_after_rollback(reverted, &mut self.state, now);
         if is_reset {
+            self.pauses.await_settings(&mut self.state, now);
             let ids =
                 self.state.expired().take(notes::NOTES_MAX).map(|(it, _)| (it.id.clone(), it.incarnation));
             self.withdrawn.abort_all();
