@@ -58,7 +58,7 @@ fn soak_run_can_be_replayed() {
 fn begun(home: &Path, args: &[&str]) -> (PathBuf, String) {
     let run = |pid: u32| home.join(format!("jepsen-7-{pid}"));
     let under_way = Running::begin(jepsen().args(args).env("TMPDIR", home), |pid| {
-        run(pid).join("history.jsonl").exists()
+        std::fs::metadata(run(pid).join("history.jsonl")).is_ok_and(|file| file.len() > 0)
     });
     let run = run(under_way.pid());
     let output = under_way.interrupt(Signal::SIGINT);

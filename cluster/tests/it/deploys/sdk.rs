@@ -77,9 +77,10 @@ fn requests_of_a_balancer_that_applies_the_drain_late_have_the_whole_deadline() 
         let registration = client.register(instance).await.expect("valid");
         let balancer = async {
             tokio::time::sleep(Duration::from_secs(4)).await;
-            let revision = client.list(None).await.expect("the registry responds").revision;
+            let mut view = flux::View::default();
+            view.apply(&participant.watch().next().await);
             participant.report(|report| {
-                report.set_revision(revision);
+                report.set_revision(view.revision());
                 report.in_use("pay-1", "1 request in flight");
             });
             tokio::time::sleep(Duration::from_secs(3)).await;

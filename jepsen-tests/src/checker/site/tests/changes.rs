@@ -130,7 +130,7 @@ fn up_for_a_copy_on_trial_ends_the_drain_of_its_slot_only_with_a_promotion() {
 #[test]
 fn copy_on_trial_passes_on_only_the_status_that_it_has_inherited() {
     let rolled_back = |site: Site| {
-        let site = site.stop(WEB_2, 22).copy(Web, 2, "v2", 23).stop(3, 49).copy(Web, 2, "v1", 50);
+        let site = site.stop(WEB_2, 22).copy(Web, 2, "v2-exits", 23).stop(3, 49).copy(Web, 2, "v1", 50);
         site.command(20..51, Action::Deploy(Web), "deploy v2-exits --stop-first")
             .amend(|it| it.exit = Some(7))
     };
