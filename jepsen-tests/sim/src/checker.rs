@@ -33,6 +33,8 @@ pub struct Checker(Arc<Mutex<State>>);
 struct State {
     trace: Trace,
     violations: Vec<String>,
+    /// Whether the reference state follows the nodes.
+    is_looking: bool,
     disks: BTreeMap<u64, SimDisk>,
     /// Committed entries by index, starting at 0.
     log: Vec<Entry>,
@@ -133,6 +135,7 @@ impl Checker {
         Self(Arc::new(Mutex::new(State {
             trace,
             violations: Vec::new(),
+            is_looking: true,
             disks,
             log: Vec::new(),
             nodes: BTreeSet::new(),
@@ -178,6 +181,11 @@ impl Checker {
     /// Records a violation.
     pub fn violated(&self, what: String) {
         self.state().violations.push(what);
+    }
+
+    /// Freezes the reference state, before a fault that loses committed entries.
+    pub fn stop_looking(&self) {
+        self.state().is_looking = false;
     }
 
     /// Returns the violations recorded so far.
@@ -268,6 +276,9 @@ impl Checker {
     /// Checks every running node and every disk. Called at each tick.
     pub fn look(&self, nodes: &[Observed]) {
         let state = &mut *self.state();
+        if !state.is_looking {
+            return;
+        }
         state.check_disks();
         for node in nodes {
             state.check_leader(node);

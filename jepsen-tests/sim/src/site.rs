@@ -5,6 +5,7 @@
 //! runner      starts those processes, and sums up their results
 //! sandbox     makes one of them deterministic
 //! play        the course of a run, and its faults
+//! scenes      the rare sequences that end a run
 //! operator    the commands, with `orders` for copies and hosts
 //! unit        runs a supervisor as systemd does, on a `machine`
 //! proxy       runs a balancer, and sends it requests
@@ -22,6 +23,7 @@ mod proxy;
 mod rules;
 mod runner;
 mod sandbox;
+mod scenes;
 mod truth;
 mod unit;
 

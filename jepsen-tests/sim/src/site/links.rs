@@ -1,6 +1,6 @@
 //! Carries the bytes of the SDK's connections to the nodes' client API. HTTP/2 and its pings run on top, as they do over TCP.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Range;
@@ -31,6 +31,8 @@ use crate::trace::Trace;
 pub const ROOT_TOKEN: &str = "the-root-token-of-a-simulated-site-0123456789";
 const ROOT_TOKEN_FILE: &str = "root.token";
 
+const WATCH_PATH: &str = "/registry.v1.Registry/Watch";
+
 /// The capacity of each direction of a connection.
 const BUFFER_BYTES: usize = 64 << 10;
 
@@ -58,6 +60,8 @@ pub enum LinkFault {
     Slow,
     /// The nodes do not recognise its token.
     Denied,
+    /// The nodes answer all its calls, except new watches of the catalog.
+    WatchStalled,
 }
 
 /// The links of all parties. Cheap to clone.
@@ -75,7 +79,7 @@ pub struct Links {
 struct State {
     /// The API of each node's last process, with the token that its end cancels.
     routers: BTreeMap<u64, (CancellationToken, Router)>,
-    denied: BTreeSet<Party>,
+    faults: BTreeMap<Party, LinkFault>,
     /// The addresses that have replaced the first ones.
     moved: BTreeMap<Party, Ipv4Addr>,
 }
@@ -107,14 +111,15 @@ impl Links {
         *address = Ipv4Addr::from_bits(address.to_bits() + 1);
     }
 
-    pub fn is_denied(&self, party: Party) -> bool {
-        self.state().denied.contains(&party)
+    pub fn has_fault(&self, party: Party, fault: LinkFault) -> bool {
+        self.state().faults.get(&party) == Some(&fault)
     }
 
     /// Replaces the fault of `party`.
     pub fn set_fault(&self, party: Party, fault: Option<LinkFault>) {
         let own = u64::from(party.0);
-        self.state().denied.remove(&party);
+        self.state().faults.remove(&party);
+        self.state().faults.extend(fault.map(|fault| (party, fault)));
         for node in self.cluster.ids() {
             self.net.heal_among(&[own, node]);
             match fault {
@@ -130,8 +135,7 @@ impl Links {
                         NetworkConditions { delay_max, lost: 50, ..NetworkConditions::FAIR },
                     );
                 }
-                Some(LinkFault::Denied) => drop(self.state().denied.insert(party)),
-                None => {}
+                Some(LinkFault::Denied | LinkFault::WatchStalled) | None => {}
             }
         }
     }
@@ -229,12 +233,18 @@ impl Links {
         };
         let service = hyper::service::service_fn(move |mut request: http::Request<Incoming>| {
             request.extensions_mut().insert(connection.clone());
-            if self.state().denied.contains(&party) {
+            if self.has_fault(party, LinkFault::Denied) {
                 request
                     .headers_mut()
                     .insert(AUTHORIZATION, HeaderValue::from_static("Bearer an-unknown-token"));
             }
-            router.clone().oneshot(request.map(axum::body::Body::new))
+            let (links, router) = (self.clone(), router.clone());
+            async move {
+                while request.uri().path() == WATCH_PATH && links.has_fault(party, LinkFault::WatchStalled) {
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+                router.oneshot(request.map(axum::body::Body::new)).await
+            }
         });
         let server = hyper_util::server::conn::auto::Builder::new(InNode(node.scope));
         let _ = server.serve_connection(TokioIo::new(stream), service).await; // the client sees the failure

@@ -164,7 +164,7 @@ pub async fn release(site: Rc<Site>, service: Rc<Service>) {
 
 /// Waits until no deploy runs and no version is on standby. A command may have lost the registry before that, or
 /// have left the verdict to the operator.
-async fn await_end(site: &Site, service: &str) -> Option<ServiceDeploys> {
+pub async fn await_end(site: &Site, service: &str) -> Option<ServiceDeploys> {
     let has_ended = |state: &ServiceDeploys| {
         state.standby_version.is_empty()
             && state.deploys.iter().all(|deploy| deploy.phase == DeployPhase::Done)

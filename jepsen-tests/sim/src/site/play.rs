@@ -10,8 +10,8 @@ use tokio::task::{JoinSet, spawn_local};
 use tokio::time::{Instant, sleep};
 
 use super::links::{LinkFault, Party};
-use super::truth::{Disturbance, Order, Signals, Site, Unit};
-use super::{hangs, operator, orders, proxy, rules, unit};
+use super::truth::{Disturbance, Order, Signals, Site};
+use super::{hangs, operator, orders, proxy, rules, scenes, unit};
 use crate::world::{RunOptions, World};
 
 /// How long commands and faults begin.
@@ -22,9 +22,6 @@ const COMMAND_TIME: Duration = Duration::from_mins(12);
 
 /// How long the site may take to settle after the last fault and the last command.
 const SETTLE_TIME: Duration = Duration::from_secs(60);
-
-/// Within this time a lease expires, and a request that a balancer holds for lack of an instance fails.
-const EXPIRY_TIME: Duration = Duration::from_secs(50);
 
 /// The interval of the rules that no event triggers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -99,30 +96,25 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     }
     finish(&mut world, orders).await;
     settle(&mut world, &site).await;
-    if !world.has_failed() {
-        let mut drain = JoinSet::new();
-        drain.spawn_local(orders::drain_only_host(site.clone()));
-        finish(&mut world, drain).await;
-    }
-    if !has_passing_hangs && site.one_in(8) && !world.has_failed() {
-        let mut hang = JoinSet::new();
-        hang.spawn_local(hangs::judge_one(site.clone()));
-        finish(&mut world, hang).await;
+    play_scene(&mut world, orders::drain_only_host(site.clone())).await;
+    if !has_passing_hangs && site.one_in(8) {
+        play_scene(&mut world, hangs::judge_one(site.clone())).await;
         settle(&mut world, &site).await;
     }
-    if site.one_in(8) && !world.has_failed() {
-        let mut cuts = JoinSet::new();
-        for unit in &site.units {
-            cuts.spawn_local(let_leases_expire(site.clone(), unit.clone()));
-        }
-        finish(&mut world, cuts).await;
+    if site.one_in(8) {
+        play_scene(&mut world, scenes::let_leases_expire(site.clone())).await;
         settle(&mut world, &site).await;
     }
-    if site.one_in(4) && !world.has_failed() {
-        let mut stop = JoinSet::new();
-        stop.spawn_local(stop_during_short_cut(site.clone()));
-        finish(&mut world, stop).await;
+    if site.one_in(4) {
+        play_scene(&mut world, scenes::stop_during_short_cut(site.clone())).await;
         settle(&mut world, &site).await;
+    }
+    if site.one_in(2) {
+        play_scene(&mut world, scenes::return_with_late_catalog(site.clone())).await;
+        settle(&mut world, &site).await;
+    }
+    if site.one_in(6) && !world.has_failed() {
+        scenes::rewind_during_trial(&world.cluster, &site).await;
     }
     Report {
         violations: site.checker.violations(),
@@ -148,6 +140,14 @@ async fn start_programs(site: Rc<Site>) {
     loop {
         rules::check_orders(&site);
         sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn play_scene(world: &mut World, scene: impl Future<Output = ()> + 'static) {
+    if !world.has_failed() {
+        let mut tasks = JoinSet::new();
+        tasks.spawn_local(scene);
+        finish(world, tasks).await;
     }
 }
 
@@ -215,32 +215,6 @@ async fn break_links_of_hosts(site: Rc<Site>) {
     while site.pause(500..25_000).await {
         let unit = site.pick(&site.units);
         unit.faults.during(break_link(&site, unit.party, draw_fault(&site))).await;
-    }
-}
-
-/// Cuts a host of a site at rest off from the registry. Random faults rarely make all instances of a service expire.
-async fn let_leases_expire(site: Rc<Site>, unit: Rc<Unit>) {
-    site.note(unit.party, "its link is cut until its leases have expired");
-    site.links.set_fault(unit.party, Some(LinkFault::Cut));
-    unit.faults.during(sleep(EXPIRY_TIME)).await;
-    site.links.set_fault(unit.party, None);
-}
-
-/// Stops a supervisor of a site at rest, while a balancer that learns of the drain late sends it long requests.
-async fn stop_during_short_cut(site: Rc<Site>) {
-    let (unit, balancer) = (site.pick(&site.units), site.pick(&site.proxies));
-    site.note(balancer.party, "its link is cut while a supervisor is stopped");
-    site.count("late drains");
-    let copies = site.copies_of(&unit);
-    site.links.set_fault(balancer.party, Some(LinkFault::Cut));
-    site.has_long_requests.set(true);
-    unit.process.borrow().iter().for_each(|process| process.signals.stop.cancel());
-    unit.slots.iter().for_each(|slot| drop(slot.serves.take()));
-    balancer.faults.during(sleep(site.millis(4_000..10_000))).await;
-    site.has_long_requests.set(false);
-    site.links.set_fault(balancer.party, None);
-    for copy in copies {
-        copy.exited.cancelled().await;
     }
 }
 

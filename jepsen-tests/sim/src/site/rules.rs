@@ -9,14 +9,14 @@ use http::StatusCode;
 use registry_catalog::{InstanceId, Phase, ServiceName};
 use tokio::time::Instant;
 
-use super::links::Party;
+use super::links::{LinkFault, Party};
 use super::truth::{FIRST_VERSION, Order, Proxy, RECONNECT_TIME, Replica, Service, Site, Unit};
 
 /// The default `--deadline`, which is also the longest that a drain waits for a silent party.
 const DEADLINE: Duration = Duration::from_secs(30);
 
 /// The registry counts a balancer as lost after 15 s of silence.
-const LOST_TIME: Duration = Duration::from_secs(16);
+pub const LOST_TIME: Duration = Duration::from_secs(16);
 
 /// How long a balancer under load takes to notice a crash, and the leader to begin a hold.
 const REACTION_TIME: Duration = Duration::from_secs(1);
@@ -67,7 +67,7 @@ pub fn check_stop(site: &Site, copy: &Rc<Replica>) {
         if open == 0 && !can_pick(proxy, copy) {
             site.count("drains judged");
         } else if proxy.faults.reaches(Instant::now()) && is_on_trial(site, copy) {
-            // Only a replaced copy is kept for a lost balancer, which must return to it.
+            // A copy that has failed its trial is not kept for a lost balancer, which must return to the old one.
             site.count("drains excused");
         } else if is_covered(site, proxy, copy) {
             let number = proxy.party.0;
@@ -109,7 +109,7 @@ fn is_on_trial(site: &Site, copy: &Rc<Replica>) -> bool {
     !copy.is_established.get() && site.copies_of(&copy.unit).iter().any(is_beside)
 }
 
-fn can_pick(proxy: &Proxy, copy: &Replica) -> bool {
+pub fn can_pick(proxy: &Proxy, copy: &Replica) -> bool {
     let Some(table) = proxy.serving().map(|balancer| balancer.table()) else { return false };
     let name = copy.unit.service.name;
     let mut rotation = table.services.get(name).into_iter().flat_map(|pool| pool.rotation());
@@ -128,7 +128,9 @@ fn is_covered(site: &Site, proxy: &Proxy, copy: &Rc<Replica>) -> bool {
     }
     // A first start exits if its token is denied, although a record from before it may still have the copy's port.
     let first_start = unit.process.borrow().as_ref().and_then(|process| process.first_start);
-    if first_start.is_some_and(|at| now < at + START_TIME) && site.links.is_denied(unit.party) {
+    if first_start.is_some_and(|at| now < at + START_TIME)
+        && site.links.has_fault(unit.party, LinkFault::Denied)
+    {
         return false;
     }
     // A balancer of no host leaves the roster when it stops, and may then start from its cache without the registry.

@@ -1,0 +1,105 @@
+//! Sequences of commands and faults that random runs rarely produce. Each begins with a site at rest.
+
+use std::rc::Rc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tokio::time::{Instant, sleep};
+
+use super::links::LinkFault;
+use super::truth::{RECONNECT_TIME, Release, Replica, Service, Site};
+use super::{operator, rules};
+use crate::cluster::Cluster;
+
+/// Within this time a lease expires, and a request that a balancer holds for lack of an instance fails.
+const EXPIRY_TIME: Duration = Duration::from_secs(50);
+
+/// Cuts the hosts off from the registry, so that all instances of a service expire.
+pub async fn let_leases_expire(site: Rc<Site>) {
+    let cuts = site.units.iter().map(async |unit| {
+        site.note(unit.party, "its link is cut until its leases have expired");
+        site.links.set_fault(unit.party, Some(LinkFault::Cut));
+        unit.faults.during(sleep(EXPIRY_TIME)).await;
+        site.links.set_fault(unit.party, None);
+    });
+    join_all(cuts).await;
+}
+
+/// Stops a supervisor while a balancer that learns of the drain late sends it long requests.
+pub async fn stop_during_short_cut(site: Rc<Site>) {
+    let (unit, balancer) = (site.pick(&site.units), site.pick(&site.proxies));
+    site.note(balancer.party, "its link is cut while a supervisor is stopped");
+    site.count("late drains");
+    let copies = site.copies_of(&unit);
+    site.links.set_fault(balancer.party, Some(LinkFault::Cut));
+    site.has_long_requests.set(true);
+    unit.process.borrow().iter().for_each(|process| process.signals.stop.cancel());
+    unit.slots.iter().for_each(|slot| drop(slot.serves.take()));
+    balancer.faults.during(sleep(site.millis(4_000..10_000))).await;
+    site.has_long_requests.set(false);
+    site.links.set_fault(balancer.party, None);
+    for copy in copies {
+        copy.exited.cancelled().await;
+    }
+}
+
+/// Lets a balancer miss a deploy with a standby. On its return, it gets the new settings long before the new catalog.
+pub async fn return_with_late_catalog(site: Rc<Site>) {
+    let (Some(service), [balancer, _]) = (overlapping_service(&site), &site.proxies[..]) else { return };
+    // The rule Served covers only the slots that have served without a recent fault.
+    sleep(RECONNECT_TIME * 2).await;
+    site.note(balancer.party, "it misses a deploy, and then gets the catalog late");
+    site.count("late catalogs");
+    site.links.set_fault(balancer.party, Some(LinkFault::Cut));
+    let absence = async {
+        sleep(rules::LOST_TIME).await;
+        service.release.replace(Some(Release {
+            began: Instant::now(),
+            ignores_lost: false,
+            has_standby: true,
+        }));
+        operator::ctl(&site, &format!("deploy {} good900 --hold 2s --standby 40s", service.name)).await;
+        site.links.set_fault(balancer.party, Some(LinkFault::WatchStalled));
+        sleep(site.millis(15_000..30_000)).await;
+    };
+    balancer.faults.during(absence).await;
+    site.links.set_fault(balancer.party, None);
+    if let Some(state) = operator::await_end(&site, service.name).await {
+        service.version.replace(state.current_version);
+    }
+    service.release.take();
+}
+
+/// Returns the registry to the time before a running deploy, while a balancer that uses the new version is cut off.
+/// The checker cannot follow that, so the run ends with this scene.
+pub async fn rewind_during_trial(cluster: &Cluster, site: &Site) {
+    let (Some(service), balancer) = (overlapping_service(site), site.pick(&site.proxies)) else { return };
+    let disks = Vec::from_iter(cluster.ids().into_iter().map(|id| (id, cluster.disk(id).copy())));
+    let deploy = format!("deploy {} good901 --steps 50,100 --hold 60s", service.name);
+    tokio::select! {
+        biased;
+        _ = operator::ctl(site, &deploy) => return,
+        () = sleep(Duration::from_secs(40)) => {}
+    }
+    let is_tried = |copy: &&Rc<Replica>| copy.version == "good901" && rules::can_pick(&balancer, copy);
+    let tried = Vec::from_iter(site.copies.borrow().iter().filter(is_tried).cloned());
+    site.note(balancer.party, "its link is cut, and the registry returns to before the deploy");
+    site.count("rewinds");
+    site.links.set_fault(balancer.party, Some(LinkFault::Cut));
+    site.checker.stop_looking();
+    for (id, copy) in &disks {
+        cluster.crash(*id, false);
+        cluster.disk(*id).roll_back(copy);
+    }
+    disks.iter().for_each(|(id, _)| cluster.start(*id));
+    balancer.faults.during(site.registry_faults.during(sleep(Duration::from_secs(90)))).await;
+    if let Some(copy) = tried.iter().find(|copy| copy.exited.is_cancelled()) {
+        let number = balancer.party.0;
+        site.checker
+            .violated(format!("Drained: {} has not failed its trial, but lb-{number} loses it", copy.id));
+    }
+}
+
+fn overlapping_service(site: &Site) -> Option<&Rc<Service>> {
+    site.services.iter().find(|service| !service.is_worker && !service.stops_first)
+}
