@@ -159,8 +159,7 @@ impl PauseTracker {
 
     /// Begins a gap for each service with a standby. Call it at a new catalog, in which that version may be the only one left.
     pub fn await_settings(&mut self, state: &mut State, now: Instant) {
-        let standbys = state.deploys().iter().filter(|(_, deploy)| deploy.is_standby);
-        let services = standbys.map(|(service, _)| service.as_str().into()).collect();
+        let services = state.services_with_standby().map(|service| service.as_str().into()).collect();
         self.own_gaps = Some((services, now + SETTINGS_LAG_MAX));
         self.publish_gaps(state);
     }

@@ -69,8 +69,7 @@ impl Control {
         }
         if history_lost {
             // The version on standby may be the only one that runs.
-            let standbys = self.state.deploys().iter().filter(|(_, deploy)| deploy.is_standby);
-            let services = standbys.map(|(service, _)| service.clone()).collect();
+            let services = self.state.services_with_standby().cloned().collect();
             self.pauses.hold_after_rollback(services, &mut self.state, Instant::now());
         }
         let limits = discovery::request_limits(&settings);

@@ -474,6 +474,25 @@ async fn request_does_not_leave_a_failing_instance_for_one_on_standby() {
     assert_eq!((response.status, response.text()), (200, "v2".to_owned()));
 }
 
+/// A balancer that has missed a deploy may get the settings before the catalog.
+#[tokio::test(flavor = "multi_thread")]
+async fn standby_begins_once_the_recorded_version_is_healthy() {
+    let registry = pauses::registry().await;
+    let (old, new) = (Backend::start("v1"), Backend::start("v2"));
+    registry.register_as("v1", &old.url(), &json!({"version": "v1"}));
+    let lb = Balancer::spawn(&[], &config(&registry, "healthCheckInterval: 100ms\n")).await;
+    lb.wait_for_check("v1").await;
+    let settings = json!({"service": "web", "traffic": {"v1": 0, "v2": 100}, "standbyVersion": "v1"});
+    let revision = registry.deploys().set_deploy(settings);
+    eventually("standby", async || registry.deploys().roster().settings_revision == revision).await;
+    assert_eq!(client::get(lb.http, "/").await.unwrap().text(), "v1");
+
+    registry.register_as("v2", &new.url(), &json!({"version": "v2"}));
+    lb.wait_for_rotation(&["v2"]).await;
+    registry.deregister("v2");
+    eventually("no instance is left", async || client::get(lb.http, "/").await.unwrap().status == 503).await;
+}
+
 #[tokio::test]
 async fn post_reaches_the_old_version_however_many_new_copies_have_died() {
     let system = System::start("").await;
