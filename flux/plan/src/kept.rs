@@ -38,9 +38,9 @@ impl HostPlan {
             // The copies are in the order of their starts.
             let (older, copy) = (&self.copies[..at], &self.copies[at]);
             let Some(balancers) = copy.kept_for() else { continue };
-            // A balancer still knows the copies that one on trial was to replace, and returns to them once that has stopped.
-            let has_served = copy.can_resume && !copy.is_on_trial;
-            if has_served && self.orders.keeps_copies && !makes_room {
+            // Only its end takes a broken copy away from a balancer that is cut off, which then returns to the old ones.
+            let is_usable = copy.can_resume && !copy.has_failed_trial;
+            if is_usable && self.orders.keeps_copies && !makes_room {
                 if older.iter().filter(|it| it.slot == copy.slot && it.kept_for().is_some()).count()
                     < KEPT_MAX
                 {

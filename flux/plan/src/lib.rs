@@ -95,6 +95,8 @@ struct PlannedCopy {
     healthy_since: Option<Instant>,
     /// Whether its release has never been the wanted one. Such a copy is nothing to fall back on.
     is_on_trial: bool,
+    /// Whether it was told to stop by the deploy or reload that was trying it.
+    has_failed_trial: bool,
     /// Whether no copy of another release may start before it has ended.
     is_exclusive: bool,
     /// Whether it was ready when it was told to stop, and so may still be draining.
