@@ -24,7 +24,7 @@ use std::{
 };
 
 use registry_catalog::{
-    Catalog, InstanceId, LEVEL_9, Participant, Phase, Refusal, ServiceName, tables::Table,
+    Catalog, InstanceId, LEVEL_9, Participant, Phase, Refusal, ServiceName, Spec, tables::Table,
 };
 use serde::{Deserialize, Serialize};
 
@@ -406,6 +406,12 @@ impl Entry {
 }
 
 impl Report {
+    /// Returns whether the participant has reported routes, and none of them selects `spec`.
+    fn excludes(&self, spec: &Spec) -> bool {
+        let selection = self.selectors.as_ref().map(|all| all.select(spec.service.as_str(), &spec.version));
+        selection == Some(selectors::Selection::None)
+    }
+
     /// Applies an acknowledgement and returns whether anything but the sequence number may have changed.
     fn update(&mut self, ack: &Acknowledgement) -> bool {
         let mut changed = (self.revision, self.settings_revision) != (ack.revision, ack.settings_revision);

@@ -16,10 +16,7 @@ use failpoints::Bug;
 use registry_catalog::{Catalog, InstanceId, Record, ServiceName, Status, tables::Table};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Entry, Failure, Need, ObstacleKind, Report, Shortage, State, Tracker, selectors::Selection,
-    shortages::Supply,
-};
+use super::{Entry, Failure, Need, ObstacleKind, Report, Shortage, State, Tracker, shortages::Supply};
 
 /// A drain command lists this many instances beyond `min_ready`, in case some stop before it is applied.
 const SPARE: usize = 64;
@@ -205,9 +202,7 @@ impl Tracker {
         for entry in self.connected(record.service()) {
             let report = catalog_report(entry).filter(|report| report.revision >= record.mod_rev);
             let obstacle = report.and_then(|report| report.obstacle(&record.spec.id, ObstacleKind::NotReady));
-            let is_unrouted = report.and_then(|report| report.selectors.as_ref()).is_some_and(|it| {
-                it.select(record.service().as_str(), &record.spec.version) == Selection::None
-            });
+            let is_unrouted = report.is_some_and(|report| report.excludes(&record.spec));
             any |= obstacle.is_some();
             all &= obstacle.is_some() || is_unrouted || !entry.is_balancer();
         }

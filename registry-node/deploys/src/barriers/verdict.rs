@@ -10,7 +10,7 @@ use flux_records::released_texts::{Lag, MinDrainLeft};
 use registry_catalog::{Catalog, Health, InstanceId, Refusal, ServiceName, Spec, Status};
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, Failure, ObstacleKind, State, Tracker, selectors::Selection};
+use super::{Entry, Failure, ObstacleKind, State, Tracker};
 
 /// A condition that a client waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -307,9 +307,7 @@ impl Tracker {
     /// Returns whether every participant that a ready barrier waits for has reported routes that exclude the instance.
     fn is_unrouted(&self, goal: &Goal) -> bool {
         let Some(spec) = &goal.spec else { return false };
-        self.entries.values().filter(|entry| goal.concerns(entry) && goal.waits_for(entry)).all(|entry| {
-            let selectors = entry.report.as_ref().and_then(|report| report.selectors.as_ref());
-            selectors.is_some_and(|all| all.select(spec.service.as_str(), &spec.version) == Selection::None)
-        })
+        let mut awaited = self.entries.values().filter(|entry| goal.concerns(entry) && goal.waits_for(entry));
+        awaited.all(|entry| entry.report.as_ref().is_some_and(|report| report.excludes(spec)))
     }
 }

@@ -330,8 +330,10 @@ fn a_rollback_holds_the_requests_for_the_only_host_if_it_vanishes_without_a_copy
 fn a_rollback_before_the_new_version_has_started_brings_the_old_copies_back_without_a_barrier() {
     let mut world = World::supervised(&["a", "b"], &profile());
     world.deploy("v2", DeployPlan { stop_first: true, ..plan() }).unwrap();
-    while world.events.is_empty() {
-        world.tick();
+    for _ in 0..100 {
+        if world.events.is_empty() {
+            world.tick();
+        }
     }
     world.host("b").is_silent = true;
     world.pass(2 * SECOND);

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use flux_records::Notice;
+use flux_records::{Notice, released_texts::Lag};
 use flux_routes::StoredRoute;
 use proto::registry::v1::{self as pb, route_state::State};
 use registry_catalog::tables::{Row, Table};
@@ -86,7 +86,7 @@ fn other_routes(
 fn stored_state(report: &ParticipantReport, key: &str, mod_rev: u64) -> pb::RouteState {
     let found = report.problems.binary_search_by(|(_, other, _)| other.as_str().cmp(key));
     match (revision(report), found.ok().map(|at| &report.problems[at].2)) {
-        _ if !report.reported => state(report, State::Pending, "has not reported to the current leader yet"),
+        _ if !report.reported => state(report, State::Pending, &Lag::NoReport.to_string()),
         (None, _) if report.features.iter().any(|feature| feature == Table::Routes.as_str()) => {
             state(report, State::Off, "registryRoutes is off")
         }
