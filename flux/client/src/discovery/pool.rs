@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use super::choice::{Choice, Versions, Weighted};
 use super::health::{Health, Verdict};
 use crate::injected::injected_bug;
-use crate::rotation::{CHECK_INTERVAL, Shares};
+use crate::rotation::{CHECK_INTERVAL, Shares, has_share};
 use crate::{Code, Error, EventKind, Instance, Report, ServiceSettings, Status, Update};
 
 /// The interval of routine checks grows to this much for each instance, which limits them to 50 a second.
@@ -99,6 +99,12 @@ impl Pool {
     pub(super) fn configure(&mut self, revision: u64, settings: ServiceSettings, now: Instant) {
         let before = std::mem::replace(&mut self.versions, Versions::new(settings));
         if !before.shares.is_empty() {
+            // No request could reveal a crash of these instances, so they are checked at once.
+            let gets_share = |version: &str| {
+                has_share(&self.versions.shares, version) && !has_share(&before.shares, version)
+            };
+            let unused = self.entries.values_mut().filter(|it| gets_share(&it.instance.version));
+            unused.filter(|it| it.health.verdict == Verdict::Up).for_each(|it| _ = it.health.doubt());
             self.recent_shares = Some((before.shares, now));
         }
         self.settings_revision = revision;

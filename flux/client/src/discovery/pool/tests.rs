@@ -185,6 +185,15 @@ fn version_on_trial_or_on_standby_gets_no_calls() {
 }
 
 #[test]
+fn version_is_checked_again_when_it_gets_a_share() {
+    let settings = |old| ServiceSettings { traffic: shares(old), ..ServiceSettings::default() };
+    let mut script = Script::new(settings(100));
+    assert_eq!(script.run("put a1 b2 c2, refuse b2, wait 2000"), "a1");
+    script.pool.configure(2, settings(0), script.now);
+    assert_eq!(script.run("wait 0"), "c2");
+}
+
+#[test]
 fn picks_follow_the_shares_and_the_weights() {
     let mut script = Script::new(ServiceSettings { traffic: shares(80), ..ServiceSettings::default() });
     script.run("put a1 c2, heavy b1");
