@@ -14,6 +14,7 @@ mod notes;
 mod obstacles;
 mod occupancy;
 pub mod outlier;
+mod own_gaps;
 mod pauses;
 mod pools;
 pub mod probe;

@@ -15,6 +15,7 @@ use flux_records::drain::HostDrain;
 use flux_records::{Pause, PauseOwner};
 use tracing::{info, warn};
 
+use super::own_gaps::OwnGaps;
 use super::state::State;
 use super::tables::Tables;
 use crate::pause::{Gaps, Mode};
@@ -29,9 +30,6 @@ const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
 /// The longest that requests are held after a rollback of the registry, while their service has no healthy instance.
 const LOST_PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// How long after a new catalog the settings may still be out of date. They arrive on a stream of their own.
-const SETTINGS_LAG_MAX: Duration = Duration::from_secs(10);
-
 /// The rows of the table as JSON text, by service.
 pub type Rows = BTreeMap<String, String>;
 
@@ -40,8 +38,7 @@ pub struct PauseTracker {
     rows: Rows,
     /// They last for seconds, so the cache on disk omits them.
     gaps: Gaps,
-    /// The gaps that this balancer has begun by itself, and when they end.
-    own_gaps: Option<(Gaps, Instant)>,
+    own_gaps: OwnGaps,
     /// The key of the row that drains this balancer's host.
     drain_key: String,
     /// The addresses of every drained host, by the key of its row.
@@ -63,7 +60,7 @@ impl PauseTracker {
         PauseTracker {
             rows,
             gaps: Gaps::new(),
-            own_gaps: None,
+            own_gaps: OwnGaps::default(),
             drain_key: HostDrain::key(name),
             drained_hosts,
             readiness,
@@ -91,16 +88,17 @@ impl PauseTracker {
     }
 
     /// Applies an update from the registry. Returns whether a row has changed. With `history_lost`, the registry
-    /// lacks the history of the present rows.
+    /// lacks the history of the present rows. `catalog_revision` is that of the registry when it sent the update.
     pub fn apply(
         &mut self,
         update: TableUpdate,
         history_lost: bool,
+        catalog_revision: u64,
         state: &mut State,
         tables: &mut Tables,
     ) -> bool {
         self.has_arrived = true;
-        let mut changes = update.rows;
+        let (mut changes, held) = (update.rows, self.held());
         if update.reset {
             self.gaps.clear();
             for service in self.rows.keys().chain(self.drained_hosts.keys()) {
@@ -153,20 +151,29 @@ impl PauseTracker {
                 self.rows.remove(&service);
             }
         }
+        if state.revision() < catalog_revision {
+            for service in held.difference(&self.held()) {
+                self.own_gaps.await_catalog(service, catalog_revision, Instant::now());
+            }
+        }
         self.publish_gaps(state);
         has_changed
     }
 
-    /// Begins a gap for each service with a standby. Call it at a new catalog, in which that version may be the only one left.
+    /// Returns the services for which the registry has a row.
+    fn held(&self) -> BTreeSet<String> {
+        let paused = self.rows.keys().filter(|key| **key != self.drain_key).cloned();
+        paused.chain(self.gaps.iter().map(|service| service.to_string())).collect()
+    }
+
+    /// Begins a gap for each service with a standby. Call it at a new catalog.
     pub fn await_settings(&mut self, state: &mut State, now: Instant) {
-        let services = state.services_with_standby().map(|service| service.as_str().into()).collect();
-        self.own_gaps = Some((services, now + SETTINGS_LAG_MAX));
+        state.services_with_standby().for_each(|service| self.own_gaps.await_settings(service, now));
         self.publish_gaps(state);
     }
 
     fn publish_gaps(&self, state: &mut State) {
-        let own = self.own_gaps.iter().flat_map(|(services, _)| services);
-        state.set_gaps(&self.gaps.iter().chain(own).cloned().collect());
+        state.set_gaps(&self.gaps.iter().chain(self.own_gaps.services()).cloned().collect());
     }
 
     fn note_host(&mut self, key: &str, row: Option<&String>, tables: &mut Tables) {
@@ -209,7 +216,7 @@ impl PauseTracker {
     /// Ends the lost pauses that are no longer needed, or have lasted long enough. Applies the drains of hosts to expired instances.
     pub fn review(&mut self, state: &mut State, now: Instant) {
         self.drained_hosts.values().for_each(|addresses| state.forget_dropped_at(addresses));
-        if self.own_gaps.take_if(|(_, end)| now >= *end).is_some() {
+        if self.own_gaps.review(state.revision(), now) {
             self.publish_gaps(state);
         }
         self.lost.retain(|service, end| {

@@ -69,6 +69,34 @@ async fn service_with_a_standby_has_a_gap_after_a_new_catalog() {
     }
 }
 
+/// The end of a pause may arrive long before the catalog with the new copies.
+#[tokio::test]
+async fn requests_stay_held_until_the_catalog_is_as_new_as_the_end_of_their_hold() {
+    use flux_client::tables::{self, Position, Row, TableUpdate};
+    for key in ["web".to_owned(), format!("web{}", flux_records::Pause::GAP_SUFFIX)] {
+        let (mut control, now) = (control(None), Instant::now());
+        let set_row = |control: &mut Control, row: Option<Row>, catalog_revision| {
+            let position = Position { table: tables::Table::Pauses, cluster_id: String::new(), revision: 1 };
+            let update = TableUpdate { position, reset: false, rows: [(key.clone(), row)].into() };
+            control.pauses.apply(update, false, catalog_revision, &mut control.state, &mut control.tables);
+        };
+        let has_gap = |control: &mut Control, seconds| {
+            control.pauses.review(&mut control.state, now + Duration::from_secs(seconds));
+            control.publish();
+            control.table.load().gaps.contains("web")
+        };
+        let row = Row { value: br#"{"state":"paused","maxHoldMs":60000}"#.to_vec(), mod_rev: 1 };
+        control.apply_update(reset(7, &[]), now);
+        for (catalog_revision, is_behind) in [(7, false), (9, true)] {
+            set_row(&mut control, Some(row.clone()), 7);
+            set_row(&mut control, None, catalog_revision);
+            assert_eq!(has_gap(&mut control, 30), is_behind, "{key}");
+        }
+        control.apply_update(reset(9, &["a"]), now);
+        assert_eq!([31, 34].map(|seconds| has_gap(&mut control, seconds)), [true, false], "{key}");
+    }
+}
+
 /// The next process may start while the registry is down.
 #[tokio::test]
 async fn latest_catalog_is_saved_at_shutdown() {

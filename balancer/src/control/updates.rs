@@ -93,7 +93,8 @@ impl Control {
             Routes => self.apply_routes(update, now),
             Pauses => {
                 let history_lost = self.participant.has_lost_history(Feed::Table(Pauses));
-                if self.pauses.apply(update, history_lost, &mut self.state, &mut self.tables) {
+                let revision = self.participant.catalog_revision_at(Pauses);
+                if self.pauses.apply(update, history_lost, revision, &mut self.state, &mut self.tables) {
                     self.save_before_acknowledging(now);
                 }
             }

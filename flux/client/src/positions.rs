@@ -28,6 +28,8 @@ pub(crate) struct Delivery {
     pub(crate) is_reset: bool,
     /// Whether the registry lacks the position of the earlier ones.
     pub(crate) history_lost: bool,
+    /// For a table, the revision that the catalog had when the update was read.
+    pub(crate) catalog_revision: u64,
 }
 
 /// The last update of a feed.
@@ -125,7 +127,13 @@ mod tests {
     fn revision_from_before_a_reset_keeps_its_lost_position() {
         let (positions, mut label) = (Positions::default(), String::new());
         let deliver = |revision, history: &str, history_lost| {
-            let next = Delivery { revision, history: history.into(), is_reset: history_lost, history_lost };
+            let next = Delivery {
+                revision,
+                history: history.into(),
+                is_reset: history_lost,
+                history_lost,
+                ..Delivery::default()
+            };
             positions.deliver(Feed::Settings, next);
             positions.get(Feed::Settings)
         };

@@ -214,7 +214,10 @@ impl SettingsWatch {
     fn deliver(&mut self, Latest { cluster_id, settings, history, losses }: Latest) -> Settings {
         let history_lost = std::mem::replace(&mut self.losses, losses) != losses;
         let (revision, is_reset) = (settings.revision, history_lost || self.cluster_id != cluster_id);
-        self.positions.deliver(Feed::Settings, Delivery { revision, history, is_reset, history_lost });
+        self.positions.deliver(
+            Feed::Settings,
+            Delivery { revision, history, is_reset, history_lost, ..Delivery::default() },
+        );
         self.cluster_id = cluster_id;
         settings
     }

@@ -390,9 +390,8 @@ impl WatchTask {
             if let Some(participant) = &self.participant {
                 let (revision, history) = (self.cursor.revision(), self.cursor.history().to_owned());
                 let is_reset = matches!(update, Update::Reset { .. });
-                participant
-                    .report()
-                    .receive(&header.cluster_id, Delivery { revision, history, is_reset, history_lost });
+                let delivery = Delivery { revision, history, is_reset, history_lost, ..Delivery::default() };
+                participant.report().receive(&header.cluster_id, delivery);
             }
             self.updates.send(update).await.map_err(|_| Disconnect::stream("the watch was dropped"))?;
         }

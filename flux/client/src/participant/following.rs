@@ -62,6 +62,11 @@ impl Participant {
         self.dispatcher.positions.get(feed).last.history_lost
     }
 
+    /// Returns the revision that the catalog had when the last update of `table` was read.
+    pub fn catalog_revision_at(&self, table: Table) -> u64 {
+        self.dispatcher.positions.get(Feed::Table(table)).last.catalog_revision
+    }
+
     /// Returns a view of the other clusters that the client meets.
     pub fn other_clusters(&self) -> OtherClusters {
         OtherClusters(Arc::downgrade(&self.dispatcher.home))

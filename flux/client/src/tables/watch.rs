@@ -77,6 +77,7 @@ impl Reader {
                 history: page.history,
                 is_reset: self.reset,
                 history_lost,
+                catalog_revision: answer.revision,
             };
             if !page.more {
                 let (cluster_id, revision) = (answer.cluster_id, page.table_revision);
