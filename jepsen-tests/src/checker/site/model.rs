@@ -125,6 +125,14 @@ pub(super) fn was_on_trial(log: &SiteLog, copy: &Process, during: Range<u64>) ->
     }) && !promotions.any(|at| (copy.started..during.end).contains(&at))
 }
 
+/// Returns whether the last promotion before `time` has put `copy` on standby.
+fn was_on_standby(log: &SiteLog, copy: &Process, time: u64) -> bool {
+    let replacements = log.commands.iter().filter(|it| it.replaces(copy.service));
+    let deploys = replacements.filter_map(|it| it.deploy.as_ref());
+    let last = deploys.filter(|it| it.promoted.is_some_and(|at| at < time)).max_by_key(|it| it.promoted);
+    last.is_some_and(|it| it.has_standby && it.from == copy.version && it.to != copy.version)
+}
+
 /// Returns whether `command` may stop the old copies before the new ones start.
 pub(super) fn stops_first(log: &SiteLog, service: Service, command: &Command) -> bool {
     let inherits = || {
@@ -176,7 +184,7 @@ impl<'a> View<'a> {
     }
 
     /// The `drain` and `maintenance` commands that may keep an instance on `host` out of rotation. An `up` for a copy on
-    /// trial does not end the drain of its slot.
+    /// trial or on standby does not end the drain of its slot.
     pub fn instance_drains(&self, host: Host) -> Vec<&'a Command> {
         let drains = |of_trial: bool| {
             let drain = |command: &'a Command| match command.action {
@@ -193,13 +201,16 @@ impl<'a> View<'a> {
         drains(false).chain(drains(true)).collect()
     }
 
-    /// Returns whether `order` may have reached a copy on trial whose release was not recorded.
+    /// Returns whether `order` may have reached a copy on standby, or one on trial whose release was not recorded.
     fn binds_only_copy(&self, order: &Command, host: Host, port: u16) -> bool {
         let is_target = |it: &&Process| {
             (it.service, it.host, it.port) == (self.service, host, port) && it.started <= order.during.end
         };
         let copy = self.log.copies.iter().rfind(is_target);
-        copy.is_some_and(|it| was_on_trial(self.log, it, order.during.start..it.ended.unwrap_or(NEVER)))
+        copy.is_some_and(|it| {
+            was_on_trial(self.log, it, order.during.start..it.ended.unwrap_or(NEVER))
+                || was_on_standby(self.log, it, order.during.end)
+        })
     }
 
     /// The same, and the commands that may keep the whole host out of service.

@@ -94,8 +94,16 @@ fn contradiction<'a>(
     ancestors: &[Ancestor],
 ) -> Option<Contradiction<'a>> {
     let what = || format!("sent a request for {} to {copy}", request.page);
+    // An order belongs to the slot, which a copy shares with its successor.
+    let may_share_slot = |port| {
+        let on_host = view.log.copies.iter().filter(|it| (it.service, it.host) == (copy.service, copy.host));
+        let mut later = on_host.skip_while(|it| it.port != copy.port);
+        later.any(|it| it.port == port && (&it.version, it.generation) != (&copy.version, copy.generation))
+    };
     let status = |setting| match setting {
-        Setting::Status { host, port, is_up } if (host, port) == (copy.host, copy.port) => Some(is_up),
+        Setting::Status { host, port, is_up } if host == copy.host => {
+            (port == copy.port || is_up && may_share_slot(port)).then_some(is_up)
+        }
         _ => None,
     };
     let drain = unless(view.possible(true, status), |is_up| *is_up, "True", what)

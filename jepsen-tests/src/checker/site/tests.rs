@@ -735,6 +735,9 @@ fn exit_of_a_caller_disturbs_neither_a_deploy_nor_doctor() {
     let mut blamed = exited().doctor(50, &["copies"]);
     blamed.0.diagnoses[0].problems[0].message = format!("waiting for {CALLER_NAME} (not in rotation)");
     blamed.gives("Diagnosed");
+    let mut shared = exited().doctor(50, &["copies"]);
+    shared.0.diagnoses[0].problems[0].message = format!("waiting for host-1 (is lost), {CALLER_NAME}");
+    shared.gives("");
 }
 
 #[test]

@@ -128,6 +128,27 @@ fn up_for_a_copy_on_trial_ends_the_drain_of_its_slot_only_with_a_promotion() {
 }
 
 #[test]
+fn up_for_a_copy_on_standby_does_not_end_the_drain_of_its_slot() {
+    for has_standby in [false, true] {
+        let site = Site::new()
+            .copy(Web, 2, "v2", 31)
+            .promote(30..40, Action::Deploy(Web), "deploy", ("v1", "v2"))
+            .amend(|it| it.deploy.iter_mut().for_each(|deploy| deploy.has_standby = has_standby))
+            .set_status(45, 3, "drain")
+            .set_status(50, WEB_2, "up");
+        assert_eq!(crate::checker::site::may_be_drained(&site.0, Web, 2, 70 * SECOND), has_standby);
+    }
+}
+
+#[test]
+fn up_for_its_successor_may_end_the_drain_of_a_copy() {
+    let beside = |version| Site::new().set_status(10, WEB_2, "drain").copy(Web, 2, version, 20);
+    beside("v2").served(40, WEB_2).gives("True");
+    beside("v2").set_status(30, 3, "up").served(40, WEB_2).gives("");
+    beside("v1").set_status(30, 3, "up").served(40, WEB_2).gives("True");
+}
+
+#[test]
 fn copy_on_trial_passes_on_only_the_status_that_it_has_inherited() {
     let rolled_back = |site: Site| {
         let site = site.stop(WEB_2, 22).copy(Web, 2, "v2-exits", 23).stop(3, 49).copy(Web, 2, "v1", 50);
