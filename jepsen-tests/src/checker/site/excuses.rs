@@ -256,13 +256,13 @@ impl Failure<'_> {
         self.request.lasted() >= time && may_drain_at(end - time) && may_drain_at(end - time.min(CLOSING))
     }
 
-    /// While new connections are held, a drain also closes a busy one after `reconnectAfter`, once its query has a response.
+    /// While new connections are held or refused, a busy one also closes after `reconnectAfter`, once its query has a response.
     fn is_closed_between_held_queries(&self, copy: &Process) -> bool {
         let end = self.request.during.end;
         let lately = end.saturating_sub(SLACK)..end;
         let states = View { during: lately.clone(), ..self.view() }.states();
-        let is_held = self.is_held_by_deploy(&lately)
-            || states.values.iter().any(|state| matches!(state, State::Paused { .. }));
+        let is_held =
+            self.is_held_by_deploy(&lately) || states.values.iter().any(|state| *state != State::Running);
         let query = self.log.deliveries_of(self.request).last();
         self.request.kind == Kind::BusyConnection
             && query.is_some_and(|query| end + TIMER_ERROR >= query.at + PART_INTERVAL.as_nanos() as u64)

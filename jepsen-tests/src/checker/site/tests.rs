@@ -540,6 +540,8 @@ fn drain_ends_only_clients_that_reconnect_before_the_deadline() {
     };
     held().delivered(34, WEB_1).gives("Reconnects");
     held().delivered(35, WEB_1).gives("Whole");
+    let stopped = Site::new().set(30, Web, Setting::State(State::Stopped));
+    stopped.ended(28..35, Kind::BusyConnection, Ending::Broken).delivered(34, WEB_1).gives("Reconnects");
     deployed().ended(34..39, Kind::Answer, Ending::Broken).gives("Whole");
     deployed().failed(34).lasting(4).of_kind(Kind::UnaryCall).delivered(34, WEB_1).gives("Whole");
     deployed().ended(28..39, Kind::LongAnswer, Ending::Broken).gives("PastDeadline");
