@@ -207,6 +207,8 @@ fn stopped_balancer_of_a_host_is_missed_until_the_host_is_drained() {
         first.ctl("hosts drain edge").await.ok();
         eventually("the kept copy stops", TIMEOUT, async || statuses(&first, &second).await == ["up"]).await;
         doctor(0, "edge has been drained").await;
+        let result = first.ctl("deploy web v5 --steps 100 --hold 1s").await.ok().out;
+        assert!(result.contains("the balancer of edge is stopped") && !result.contains("keeps"), "{result}");
 
         edge.start_balancer();
         first.ctl("hosts resume edge").await.ok();

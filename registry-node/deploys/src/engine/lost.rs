@@ -57,7 +57,7 @@ impl Fleet<'_> {
     /// that it has not replaced.
     pub fn note_unreplaced(self, deploy: &mut Deploy) {
         for balancer in absent_balancers(self.catalog) {
-            if balancer.is_stopped && !balancer.is_drained && !deploy.workers {
+            if balancer.is_stopped && !deploy.workers {
                 deploy.note(format!(
                     "the balancer of {} is stopped, and has not seen this change",
                     balancer.name
