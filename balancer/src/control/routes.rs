@@ -51,6 +51,8 @@ pub struct RouteSources {
     /// When to drop the stored routes that a registry with a new, empty table does not have.
     hold_until: Option<Instant>,
     hold: Duration,
+    /// The revision of the last update that this process has got.
+    revision: Option<u64>,
     pub(super) withheld: Withheld,
 }
 
@@ -67,6 +69,7 @@ impl RouteSources {
             wait_until: None,
             next_file: None,
             hold_until: None,
+            revision: None,
             hold,
             withheld: Withheld::default(),
         }
@@ -206,11 +209,11 @@ impl Control {
 
     /// Takes the routes out of `update` that a rollback of the registry has left without their protection.
     fn withhold_routes(&mut self, update: &mut TableUpdate, now: Instant) {
-        let RouteSources { stored, withheld, .. } = &mut self.sources;
-        let before = withheld.clone();
+        let RouteSources { stored, withheld, revision, .. } = &mut self.sources;
+        let (before, seen) = (withheld.clone(), revision.replace(update.position.revision));
         if update.reset {
             let history_lost = self.participant.has_lost_history(Feed::Table(Table::Routes));
-            withheld.filter_reset(update, stored.rows(), history_lost);
+            withheld.filter_reset(update, stored.rows(), seen, history_lost);
         } else {
             withheld.filter_changes(update, stored.rows());
         }

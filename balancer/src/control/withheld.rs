@@ -3,7 +3,7 @@
 //! If the registry returns to routes of a service that would serve protected requests without a policy, the balancer
 //! keeps its own routes of that service until the registry's next change.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use flux_client::tables::{Row, Table, TableUpdate};
@@ -31,8 +31,14 @@ impl Withheld {
     }
 
     /// Adapts an `update` that has all rows, so that it leaves the withheld services with their `served` routes. With
-    /// `history_lost`, the registry lacks the history of `served`.
-    pub fn filter_reset(&mut self, update: &mut TableUpdate, served: &RouteRows, history_lost: bool) {
+    /// `history_lost`, the registry lacks the history of `served`. `seen` is the revision of `served`, if that is known.
+    pub fn filter_reset(
+        &mut self,
+        update: &mut TableUpdate,
+        served: &RouteRows,
+        seen: Option<u64>,
+        history_lost: bool,
+    ) {
         if self.is_empty() && !history_lost {
             return;
         }
@@ -42,12 +48,18 @@ impl Withheld {
             .filter_map(|(key, row)| Some((&**key, String::from_utf8_lossy(&row.as_ref()?.value))));
         let (theirs, mut ours) =
             (by_service(rows), by_service(served.iter().map(|(key, json)| (&**key, &**json))));
+        // A rollback brings back only earlier rows, so a later one is already the registry's next change.
+        let is_later = |row: &Row| seen.is_some_and(|seen| row.mod_rev > seen);
+        let changed = update.rows.iter().filter(|(_, row)| row.as_ref().is_some_and(is_later));
+        let changed = BTreeSet::from_iter(changed.map(|(key, _)| service_of(key).to_owned()));
         let before = std::mem::take(&mut self.0);
         for (service, theirs) in theirs {
             let Some(ours) = ours.remove(&service) else { continue };
             let publishes =
                 || !exposure::compare(&parse(&service, &ours), &parse(&service, &theirs)).losses.is_empty();
-            if before.get(&service) == Some(&theirs) || (history_lost && publishes()) {
+            if before.get(&service) == Some(&theirs)
+                || (history_lost && !changed.contains(&service) && publishes())
+            {
                 theirs.keys().for_each(|key| _ = update.rows.remove(key));
                 update.rows.extend(ours.into_iter().map(|(key, json)| (key, Some(row(json)))));
                 self.0.insert(service, theirs);
@@ -102,11 +114,14 @@ mod tests {
 
     /// Applies the rows of the service `shop` to `served`, and returns the ids that are served then.
     fn apply(withheld: &mut Withheld, served: &mut RouteRows, rows: &[(&str, &str)], kind: &str) -> String {
-        let rows = rows.iter().map(|(id, json)| (format!("shop\t{id}"), Some(row((*json).to_owned()))));
+        let mod_rev = if kind == "rollback and change" { 2 } else { 1 };
+        let rows = rows
+            .iter()
+            .map(|(id, json)| (format!("shop\t{id}"), Some(Row { mod_rev, ..row((*json).to_owned()) })));
         let position = Position { table: Table::Routes, cluster_id: String::new(), revision: 1 };
         let mut update = TableUpdate { position, reset: kind != "change", rows: rows.collect() };
         if update.reset {
-            withheld.filter_reset(&mut update, served, kind == "rollback");
+            withheld.filter_reset(&mut update, served, Some(1), kind.starts_with("rollback"));
             *served = RouteRows::default();
         } else {
             withheld.filter_changes(&mut update, served);
@@ -127,6 +142,7 @@ mod tests {
             &[("rollback", &[open][..], "op"), ("reset", &[open], "op"), ("change", &[other], "ox")][..],
             &[("rollback", &[open], "op"), ("reset", &[open, other], "ox")],
             &[("reset", &[open], "o")],
+            &[("rollback and change", &[open], "o")],
             &[("rollback", &[protected], "p")],
             // The new host would reach the protected path.
             &[("rollback", &[protected, other], "op"), ("change", &[open], "opx")],
