@@ -13,9 +13,15 @@ const CATALOG_LAG_MAX: Duration = Duration::from_secs(120);
 /// The time that the instances of that catalog have for their first health check.
 const FIRST_CHECK_TIME: Duration = Duration::from_secs(2);
 
-/// The gaps by service.
+/// The gaps, by service and by the stream that they wait for.
 #[derive(Default)]
-pub struct OwnGaps(BTreeMap<Arc<str>, Gap>);
+pub struct OwnGaps(BTreeMap<(Arc<str>, Stream), Gap>);
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Stream {
+    Catalog,
+    Settings,
+}
 
 struct Gap {
     /// The catalog revision that it waits for.
@@ -24,19 +30,20 @@ struct Gap {
 }
 
 impl OwnGaps {
-    /// Iterates over the services that have a gap.
+    /// Iterates over the service of each gap.
     pub fn services(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.0.keys()
+        self.0.keys().map(|(service, _)| service)
     }
 
     /// Begins a gap at a new catalog, in which the version on standby may be the only one left.
     pub fn await_settings(&mut self, service: &str, now: Instant) {
-        self.0.insert(service.into(), Gap { awaited: None, end: now + SETTINGS_LAG_MAX });
+        self.0.insert((service.into(), Stream::Settings), Gap { awaited: None, end: now + SETTINGS_LAG_MAX });
     }
 
     /// Continues a hold that has ended at the catalog revision `awaited`, which has the copies that it was waiting for.
     pub fn await_catalog(&mut self, service: &str, awaited: u64, now: Instant) {
-        self.0.insert(service.into(), Gap { awaited: Some(awaited), end: now + CATALOG_LAG_MAX });
+        let gap = Gap { awaited: Some(awaited), end: now + CATALOG_LAG_MAX };
+        self.0.insert((service.into(), Stream::Catalog), gap);
     }
 
     /// Ends the gaps that are over, given the balancer's catalog `revision`. Returns whether there were any.
@@ -49,5 +56,27 @@ impl OwnGaps {
             now < gap.end
         });
         self.0.len() != before
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn gap_lasts_until_both_the_catalog_and_the_settings_are_due() {
+        let start = Instant::now();
+        let has_gap = |gaps: &mut OwnGaps, revision, seconds| {
+            gaps.review(revision, start + Duration::from_secs(seconds));
+            gaps.services().next().is_some()
+        };
+        let mut gaps = OwnGaps::default();
+        gaps.await_catalog("web", 9, start);
+        gaps.await_settings("web", start);
+        assert_eq!([60, 121].map(|seconds| has_gap(&mut gaps, 8, seconds)), [true, false]);
+
+        gaps.await_settings("web", start);
+        gaps.await_catalog("web", 9, start);
+        assert_eq!([1, 9, 11].map(|seconds| has_gap(&mut gaps, 9, seconds)), [true, true, false]);
     }
 }

@@ -98,7 +98,8 @@ impl PauseTracker {
         tables: &mut Tables,
     ) -> bool {
         self.has_arrived = true;
-        let (mut changes, held) = (update.rows, self.held());
+        let held = (state.revision() < catalog_revision).then(|| self.held());
+        let mut changes = update.rows;
         if update.reset {
             self.gaps.clear();
             for service in self.rows.keys().chain(self.drained_hosts.keys()) {
@@ -151,7 +152,7 @@ impl PauseTracker {
                 self.rows.remove(&service);
             }
         }
-        if state.revision() < catalog_revision {
+        if let Some(held) = held {
             for service in held.difference(&self.held()) {
                 self.own_gaps.await_catalog(service, catalog_revision, Instant::now());
             }
