@@ -71,9 +71,7 @@ impl HostPlan {
             if !copy.is_live() || kept.contains(&Some(copy.release)) || stands_in && !makes_room {
                 continue;
             }
-            let has_failed_trial = self.is_being_tried(copy);
             let copy = &mut self.copies[at];
-            copy.has_failed_trial = has_failed_trial;
             copy.can_resume = copy.state == Ready && !self.settings.profile.worker;
             (copy.state, copy.detail) = (Stopping, String::new());
             self.actions.push(Action::Stop { id: copy.id, force: makes_room || copy.is_exclusive });
@@ -97,7 +95,7 @@ impl HostPlan {
             if let Some(copy) = self.copies.iter_mut().find(occupies) {
                 if copy.can_resume && !is_blocked {
                     (copy.state, copy.healthy_since, copy.can_resume) = (Starting, None, false);
-                    copy.keeping = Keeping::NotAsked;
+                    (copy.keeping, copy.has_lost_trial) = (Keeping::NotAsked, false);
                     copy.health = None;
                     self.actions.push(Action::Resume(copy.id));
                 }
@@ -120,7 +118,7 @@ impl HostPlan {
             detail: String::new(),
             healthy_since: None,
             is_on_trial,
-            has_failed_trial: false,
+            has_lost_trial: false,
             is_exclusive: is_on_trial && goal.stops_first,
             can_resume: false,
             keeping: Keeping::NotAsked,
@@ -165,11 +163,6 @@ impl HostPlan {
     /// Returns whether the first start waits for `--before-deploy`.
     pub fn is_delayed(&self) -> bool {
         self.orders.delays_start && !self.has_started
-    }
-
-    /// Returns whether `copy` is on trial in the present deploy or reload. A registry that was rolled back may have lost its deploy.
-    pub(super) fn is_being_tried(&self, copy: &PlannedCopy) -> bool {
-        copy.is_on_trial && self.releases[&copy.release].needed_in == Some(self.assignment.deploy_id)
     }
 
     fn is_standby(&self, copy: &PlannedCopy) -> bool {

@@ -38,7 +38,7 @@ impl HostPlan {
                 detail: String::new(),
                 healthy_since: Some(now),
                 is_on_trial: false,
-                has_failed_trial: false,
+                has_lost_trial: false,
                 is_exclusive: false,
                 can_resume: false,
                 keeping: Keeping::NotAsked,

@@ -39,7 +39,7 @@ impl HostPlan {
             let (older, copy) = (&self.copies[..at], &self.copies[at]);
             let Some(balancers) = copy.kept_for() else { continue };
             // Only its end takes a broken copy away from a balancer that is cut off, which then returns to the old ones.
-            let is_usable = copy.can_resume && !copy.has_failed_trial;
+            let is_usable = copy.can_resume && (!copy.is_on_trial || copy.has_lost_trial);
             if is_usable && self.orders.keeps_copies && !makes_room {
                 if older.iter().filter(|it| it.slot == copy.slot && it.kept_for().is_some()).count()
                     < KEPT_MAX

@@ -95,8 +95,8 @@ struct PlannedCopy {
     healthy_since: Option<Instant>,
     /// Whether its release has never been the wanted one. Such a copy is nothing to fall back on.
     is_on_trial: bool,
-    /// Whether it was told to stop by the deploy or reload that was trying it.
-    has_failed_trial: bool,
+    /// Whether a rollback of the registry has lost the deploy that was trying it.
+    has_lost_trial: bool,
     /// Whether no copy of another release may start before it has ended.
     is_exclusive: bool,
     /// Whether it was ready when it was told to stop, and so may still be draining.
@@ -156,6 +156,10 @@ impl HostPlan {
             _ => assignment.candidate.clone().filter(|_| !self.profile().fixed),
         };
         if old.deploy_id != assignment.deploy_id {
+            if old.deploy_id != 0 && assignment.revision < old.revision {
+                let tried = self.copies.iter_mut().filter(|copy| copy.is_on_trial && copy.is_live());
+                tried.for_each(|copy| copy.has_lost_trial = true);
+            }
             self.abandon_task();
             (self.prepared, self.rejected) = (None, None);
             (self.notes, self.output) = Default::default();

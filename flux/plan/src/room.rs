@@ -1,7 +1,7 @@
 //! Has the requests held while copies that cannot overlap change places.
 
-use super::HostPlan;
 use super::job::{Origin, Step};
+use super::{HostPlan, PlannedCopy};
 
 impl HostPlan {
     /// Returns whether all other copies must stop before those of the wanted release start.
@@ -52,10 +52,12 @@ impl HostPlan {
             return false;
         };
         // The running deploy has its own pause for the end of its trial.
-        let is_due = self
-            .copies
-            .iter()
-            .any(|it| Some(it.release) != successor && it.is_healthy() && !self.is_being_tried(it));
+        let deploy_id = self.assignment.deploy_id;
+        let is_on_trial = |copy: &PlannedCopy| {
+            copy.is_on_trial && self.releases[&copy.release].needed_in == Some(deploy_id)
+        };
+        let is_due =
+            self.copies.iter().any(|it| Some(it.release) != successor && it.is_healthy() && !is_on_trial(it));
         if is_due {
             let steps = vec![Step::PauseForWanted, Step::Restore];
             self.begin(Origin::Changeover, wanted, steps, self.settings.clone(), None);

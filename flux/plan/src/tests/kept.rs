@@ -64,18 +64,23 @@ fn rollback_resumes_a_kept_copy() {
 }
 
 #[test]
-fn copy_on_trial_is_kept_if_the_registry_has_lost_its_deploy() {
-    let mut host = Host::deploying();
-    assert_eq!(host.order("v1", None, 0, keeping()), "stop 2");
-    assert_eq!(host.keep(2), "");
-    assert_eq!(host.states(), "v1 Ready, v2 Kept");
+fn copy_on_trial_is_kept_only_if_the_registry_has_lost_its_deploy() {
+    // At a higher revision, the host has missed the rollback of the deploy.
+    for (revision, actions) in [(4, ""), (6, "release 2")] {
+        let mut host = Host::deploying();
+        host.plan.assignment.revision = 5;
+        let mut next = assignment("v1", None, 0, Some(keeping()));
+        next.revision = revision;
+        host.plan.assign(&next);
+        assert_eq!(host.act(), "stop 2");
+        assert_eq!(host.keep(2), actions, "revision {revision}");
+    }
 }
 
 #[test]
 fn copy_is_released_if_it_has_failed_its_trial_or_cannot_stay() {
     let mut host = Host::deploying();
     assert_eq!(host.order("v1", None, 7, keeping()), "stop 2");
-    assert_eq!(host.order("v1", None, 0, keeping()), "");
     assert_eq!(host.keep(2), "release 2");
 
     // An older leader would wait for the copy to stop.
