@@ -106,22 +106,32 @@ fn row(json: String) -> Row {
 mod tests {
     use flux_client::tables::Position;
 
+    use Kind::*;
+
     use super::*;
 
     const OPEN: &str = r#"{"match":{"host":"shop.test"}}"#;
     const PROTECTED: &str = r#"{"match":{"host":"shop.test","path":{"prefix":"/admin"}},"policy":"staff"}"#;
     const OTHER: &str = r#"{"match":{"host":"other.test"}}"#;
 
+    #[derive(Clone, Copy, Debug, PartialEq)]
+    enum Kind {
+        Change,
+        Reset,
+        Rollback,
+        RollbackAndChange,
+    }
+
     /// Applies the rows of the service `shop` to `served`, and returns the ids that are served then.
-    fn apply(withheld: &mut Withheld, served: &mut RouteRows, rows: &[(&str, &str)], kind: &str) -> String {
-        let mod_rev = if kind == "rollback and change" { 2 } else { 1 };
+    fn apply(withheld: &mut Withheld, served: &mut RouteRows, rows: &[(&str, &str)], kind: Kind) -> String {
+        let mod_rev = if kind == RollbackAndChange { 2 } else { 1 };
         let rows = rows
             .iter()
             .map(|(id, json)| (format!("shop\t{id}"), Some(Row { mod_rev, ..row((*json).to_owned()) })));
         let position = Position { table: Table::Routes, cluster_id: String::new(), revision: 1 };
-        let mut update = TableUpdate { position, reset: kind != "change", rows: rows.collect() };
+        let mut update = TableUpdate { position, reset: kind != Change, rows: rows.collect() };
         if update.reset {
-            withheld.filter_reset(&mut update, served, Some(1), kind.starts_with("rollback"));
+            withheld.filter_reset(&mut update, served, Some(1), kind != Reset);
             *served = RouteRows::default();
         } else {
             withheld.filter_changes(&mut update, served);
@@ -139,18 +149,18 @@ mod tests {
     fn protection_outlasts_a_rollback_until_the_routes_change() {
         let (open, protected, other) = (("o", OPEN), ("p", PROTECTED), ("x", OTHER));
         for steps in [
-            &[("rollback", &[open][..], "op"), ("reset", &[open], "op"), ("change", &[other], "ox")][..],
-            &[("rollback", &[open], "op"), ("reset", &[open, other], "ox")],
-            &[("reset", &[open], "o")],
-            &[("rollback and change", &[open], "o")],
-            &[("rollback", &[protected], "p")],
+            &[(Rollback, &[open][..], "op"), (Reset, &[open], "op"), (Change, &[other], "ox")][..],
+            &[(Rollback, &[open], "op"), (Reset, &[open, other], "ox")],
+            &[(Reset, &[open], "o")],
+            &[(RollbackAndChange, &[open], "o")],
+            &[(Rollback, &[protected], "p")],
             // The new host would reach the protected path.
-            &[("rollback", &[protected, other], "op"), ("change", &[open], "opx")],
+            &[(Rollback, &[protected, other], "op"), (Change, &[open], "opx")],
         ] {
             let (mut withheld, mut served) = Default::default();
-            apply(&mut withheld, &mut served, &[open, protected], "reset");
+            apply(&mut withheld, &mut served, &[open, protected], Reset);
             for (kind, rows, expected) in steps {
-                assert_eq!(apply(&mut withheld, &mut served, rows, kind), *expected, "{steps:?}");
+                assert_eq!(apply(&mut withheld, &mut served, rows, *kind), *expected, "{steps:?}");
             }
             assert!(withheld.is_empty());
         }

@@ -31,8 +31,6 @@ use crate::trace::Trace;
 pub const ROOT_TOKEN: &str = "the-root-token-of-a-simulated-site-0123456789";
 const ROOT_TOKEN_FILE: &str = "root.token";
 
-const WATCH_PATH: &str = "/registry.v1.Registry/Watch";
-
 /// The capacity of each direction of a connection.
 const BUFFER_BYTES: usize = 64 << 10;
 
@@ -240,7 +238,9 @@ impl Links {
             }
             let (links, router) = (self.clone(), router.clone());
             async move {
-                while request.uri().path() == WATCH_PATH && links.has_fault(party, LinkFault::WatchStalled) {
+                while Some(request.uri().path()) == proto::calls::REGISTRY_WATCH.grpc
+                    && links.has_fault(party, LinkFault::WatchStalled)
+                {
                     tokio::time::sleep(Duration::from_millis(100)).await;
                 }
                 router.oneshot(request.map(axum::body::Body::new)).await

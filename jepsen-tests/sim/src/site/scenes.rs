@@ -83,6 +83,9 @@ pub async fn rewind_during_trial(cluster: &Cluster, site: &Site) {
     }
     let is_tried = |copy: &&Rc<Replica>| copy.version == "good901" && rules::can_pick(&balancer, copy);
     let tried = Vec::from_iter(site.copies.borrow().iter().filter(is_tried).cloned());
+    if tried.is_empty() {
+        return;
+    }
     site.note(balancer.party, "its link is cut, and the registry returns to before the deploy");
     site.count("rewinds");
     site.links.set_fault(balancer.party, Some(LinkFault::Cut));
