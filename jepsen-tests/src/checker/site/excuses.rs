@@ -572,7 +572,13 @@ impl Failure<'_> {
         let registrable = caught_up(self.log, &[Role::Services(copy.host)], crashed, 0);
         // Over a slow link, the removal of that record and the new registration arrive late, one after the other.
         let lag = SLACK + self.round_trip_delay(crashed);
-        let is_known = |it: &Process, at: u64| it.port != copy.port || at > registrable.max(it.started + lag);
+        let has_crashed_too = |old: &&Process| {
+            old.host == copy.host
+                && self.outage_after(old).is_some_and(|it| it.start.abs_diff(crashed) < SLACK)
+        };
+        let ports = Vec::from_iter(self.log.copies.iter().filter(has_crashed_too).map(|old| old.port));
+        let is_known =
+            |it: &Process, at: u64| !ports.contains(&it.port) || at > registrable.max(it.started + lag);
         if self.is_open_at_crash_of(copy) {
             if !self.request.kind.is_idempotent() {
                 // The copy may have crashed before it could report the request.

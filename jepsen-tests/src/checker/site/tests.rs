@@ -293,7 +293,12 @@ fn crash_of_a_copy_excuses_a_post_and_the_wait_for_its_replacement() {
     unregistered.clone().served(25, 3).failed(31).gives("Served");
     unregistered.0.copies[3].port = unregistered.0.copies[WEB_1].port;
     unregistered.clone().served(25, 3).failed(31).gives("CopyCrashed");
-    unregistered.served(30, 3).served(32, 3).failed(31).gives("CopyCrashed");
+    unregistered.clone().served(30, 3).served(32, 3).failed(31).gives("CopyCrashed");
+    // The replacement of a copy that has crashed beside it has an expiring record too.
+    let mut both = unregistered.copy(Web, 1, "v1", 0).crash(4, 20).copy(Web, 1, "v1", 22);
+    both.clone().served(25, 3).served(25, 5).failed(31).gives("Served");
+    both.0.copies[5].port = both.0.copies[4].port;
+    both.served(25, 3).served(25, 5).failed(31).gives("CopyCrashed");
     crashed.clone().failed(50).gives("Served");
     crashed.cut(22..60, Role::Balancer(1), Role::Node(1)).failed(50).gives("CopyCrashed");
     Site::new().stop(WEB_1, 20).failed(25).gives("Served");
