@@ -73,12 +73,7 @@ impl<'a, 's> Supervisor<'a, 's> {
         let is_in_deploy = self.assignment.as_ref().is_some_and(|it| it.deploy_id > 0);
         // The plan keeps no rolled-back copy for a lost balancer, but the others may still have requests there.
         let awaits_registry = if force { is_in_deploy } else { self.plan.is_rolled_back(id) };
-        Order::Stop(Drain {
-            force,
-            holds_requests,
-            awaits_registry: awaits_registry && !holds_requests,
-            ..Drain::default()
-        })
+        Order::Stop(Drain { force, holds_requests, awaits_registry, ..Drain::default() })
     }
 
     fn dismiss(&mut self, id: u64, why: Dismissal) {
