@@ -53,6 +53,20 @@ impl HostPlan {
         self.want(release);
     }
 
+    /// Returns the recorded generation, as far as it is known.
+    pub fn generation(&self) -> Option<u64> {
+        self.generation
+    }
+
+    /// Takes the wanted release to be of `generation`. Call it at the start with the one that the previous supervisor knew,
+    /// so that a start without the registry notices the renewals that it misses.
+    pub fn assume_generation(&mut self, generation: u64) {
+        self.generation = Some(generation);
+        if let Some(release) = self.wanted {
+            self.release_mut(release).generation = generation;
+        }
+    }
+
     /// Changes to the release of a renewal that the registry has promoted.
     pub(super) fn follow_generation(&mut self) {
         let generation = self.orders.recorded.generation;
@@ -69,8 +83,8 @@ impl HostPlan {
             self.want(release);
         } else if is_promotion && self.can_catch_up() {
             self.catch_up();
-        } else if let Some(release) = self.wanted {
-            self.release_mut(release).generation = generation;
+        } else {
+            self.assume_generation(generation);
         }
     }
 

@@ -145,6 +145,10 @@ pub(crate) async fn run(
         failure_code: 0,
         has_warned: false,
     });
+    // A handover brings its own generation, and a host's first start has missed nothing.
+    if inheritance.is_none() && !memory.stored.version.is_empty() {
+        supervisor.plan.assume_generation(memory.stored.generation);
+    }
     if let Some(assignment) = assignment {
         supervisor.assign(assignment);
     }
@@ -306,7 +310,8 @@ impl Supervisor<'_, '_> {
         let slots = used.map(|slot| slot.save()).collect();
         self.remembered.send_if_modified(|last| {
             let serving = self.plan.serving().filter(|_| self.launch.flags.follow);
-            let next = Remembered { version: serving.unwrap_or(&last.version).to_owned(), slots };
+            let generation = self.plan.generation().unwrap_or(last.generation);
+            let next = Remembered { version: serving.unwrap_or(&last.version).to_owned(), generation, slots };
             std::mem::replace(last, next) != *last
         });
     }

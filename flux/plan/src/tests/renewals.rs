@@ -46,6 +46,22 @@ fn host_that_missed_a_renewal_catches_up_and_one_that_starts_later_does_not() {
 }
 
 #[test]
+fn host_that_started_without_the_registry_catches_up_if_the_generation_has_risen() {
+    for (generation, expected) in [(5, ""), (6, "start 2 v1")] {
+        let mut host = Host::new("v1", |_| {});
+        host.plan.assume_generation(5);
+        assert_eq!([host.act(), host.ready(1)], ["first 1 v1", ""]);
+        assert_eq!(host.order("v1", None, 0, recorded(generation)), expected);
+    }
+
+    // The registry has responded before the start, so the copy has the present variables.
+    let mut host = Host::new("v1", |_| {});
+    host.plan.assume_generation(5);
+    assert_eq!([host.order("v1", None, 0, recorded(6)), host.ready(1)], ["first 1 v1", ""]);
+    assert_eq!(host.loads, [Cause::Start]);
+}
+
+#[test]
 fn host_with_another_image_changes_to_the_recorded_one() {
     for (own, expected) in [(image("a"), "start 2 v1"), (image("b"), ""), (None, "")] {
         let mut host = Host::serving(|_| {});

@@ -1,4 +1,4 @@
-//! The files with the last version, the slots and the TCP ports of used services, for the next start of the supervisor.
+//! The files with the last version and generation, the slots and the TCP ports of used services, for the next start of the supervisor.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,6 +23,8 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'
 pub(crate) struct Remembered {
     /// The last version that a follower has served, or empty.
     pub version: String,
+    /// The last recorded generation that a follower has known.
+    pub generation: u64,
     pub slots: Vec<Saved>,
 }
 
@@ -34,6 +36,7 @@ impl Remembered {
 
 pub(crate) struct Memory {
     version_file: Option<PathBuf>,
+    generation_file: Option<PathBuf>,
     slots_file: Option<PathBuf>,
     /// Keeps a second supervisor with the same directory from inheriting the slots of this one.
     _claim: Option<Claim>,
@@ -51,6 +54,7 @@ impl Memory {
                 "warning: the version is not remembered for a start without a registry; give --state-dir",
             );
         }
+        let generation_file = path(launch, "generation").filter(|_| flags.follow);
         let is_used =
             flags.follow || flags.restarts() || flags.before_deploy.is_some() || flags.state_dir.is_some();
         let mut slots_file = path(launch, "slots").filter(|_| is_used);
@@ -59,11 +63,14 @@ impl Memory {
             .take_if(|_| matches!(&claim, Some(Err(error)) if error.kind() == io::ErrorKind::AddrInUse));
         let stored = Remembered {
             version: read_or_warn(session, version_file.as_deref(), || last_version(launch)),
+            generation: read_or_warn(session, generation_file.as_deref(), || {
+                read(launch, "generation")?.parse().map_err(io::Error::other)
+            }),
             slots: read_or_warn(session, slots_file.as_deref(), || {
                 Ok(serde_json::from_str(&read(launch, "slots")?)?)
             }),
         };
-        Memory { version_file, slots_file, _claim: claim.and_then(Result::ok), stored }
+        Memory { version_file, generation_file, slots_file, _claim: claim.and_then(Result::ok), stored }
     }
 
     /// Stores each change durably, until the sender is dropped. A failure is logged.
@@ -72,6 +79,11 @@ impl Memory {
             let next = changes.borrow_and_update().clone();
             if let Some(path) = self.version_file.as_ref().filter(|_| next.version != self.stored.version) {
                 write(session, path, &next.version).await;
+            }
+            if let Some(path) =
+                self.generation_file.as_ref().filter(|_| next.generation != self.stored.generation)
+            {
+                write(session, path, &next.generation.to_string()).await;
             }
             if let Some(path) = self.slots_file.as_ref().filter(|_| next.slots != self.stored.slots) {
                 write(session, path, &serde_json::to_string(&next.slots).expect("it has no map")).await;
