@@ -3,8 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
+use flux_client::Status;
 use futures_util::future::join_all;
-use tokio::time::{Instant, sleep};
+use registry_catalog::ServiceName;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::links::LinkFault;
 use super::truth::{RECONNECT_TIME, Release, Replica, Service, Site};
@@ -13,6 +15,12 @@ use crate::cluster::Cluster;
 
 /// Within this time a lease expires, and a request that a balancer holds for lack of an instance fails.
 const EXPIRY_TIME: Duration = Duration::from_secs(50);
+
+/// Within this time a deploy that stops first has prepared the hosts and has the requests held.
+const ORDER_TIME: Duration = Duration::from_secs(30);
+
+/// Within this time a host that has returned replaces the copies of a release that it has missed.
+const CATCH_UP_TIME: Duration = Duration::from_secs(60);
 
 /// Cuts the hosts off from the registry, so that all instances of a service expire.
 pub async fn let_leases_expire(site: Rc<Site>) {
@@ -64,10 +72,79 @@ pub async fn return_with_late_catalog(site: Rc<Site>) {
     };
     balancer.faults.during(absence).await;
     site.links.set_fault(balancer.party, None);
-    if let Some(state) = operator::await_end(&site, service.name).await {
-        service.version.replace(state.current_version);
+    await_release(&site, service).await;
+}
+
+/// Denies the token of a host whose open call is about to bring it the order to stop first, so that its drains fail.
+pub async fn deny_during_stop_first(site: Rc<Site>) {
+    let Some(service) = overlapping_service(&site) else { return };
+    let Some(unit) = site.units.iter().find(|unit| Rc::ptr_eq(&unit.service, service)) else { return };
+    let name = ServiceName::new(service.name).expect("the name is valid");
+    service.exclusive_versions.borrow_mut().insert("good800".to_owned());
+    service.release.replace(Some(Release { began: Instant::now(), ignores_lost: false, has_standby: false }));
+    operator::ctl(&site, &format!("deploy {name} good800 --hold 2s --stop-first --detach")).await;
+    let order = async {
+        while !site.committed(|catalog| catalog.versions(&name).orders.stops_old) {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    if timeout(ORDER_TIME, order).await.is_ok() {
+        site.note(unit.party, "its token is denied while a deploy stops its copies");
+        site.links.set_fault(unit.party, Some(LinkFault::Denied));
+        let denial = async {
+            sleep(Duration::from_secs(2)).await;
+            // The SDK's callers pick these even while the balancers hold their requests.
+            let mut undrained = site.copies_of(unit);
+            undrained.retain(|copy| rules::own_status(&site, copy) == Some(Status::Up));
+            sleep(site.millis(10_000..50_000)).await;
+            for copy in undrained {
+                site.count("drains denied");
+                if copy.is_signalled.get() {
+                    site.checker
+                        .violated(format!("Drained: {} is stopped, but callers can pick it", copy.id));
+                }
+            }
+        };
+        unit.faults.during(denial).await;
+        site.links.set_fault(unit.party, None);
     }
-    service.release.take();
+    await_release(&site, service).await;
+}
+
+/// Restarts a service while one of its supervisors has started without the registry, and is still cut off.
+pub async fn restart_after_start_without_registry(site: Rc<Site>) {
+    let Some(service) = overlapping_service(&site) else { return };
+    let units = Vec::from_iter(site.units.iter().filter(|unit| Rc::ptr_eq(&unit.service, service)));
+    let [unit, _, ..] = units[..] else { return };
+    site.note(unit.party, "its supervisor is killed, starts while its link is cut, and misses a restart");
+    site.links.set_fault(unit.party, Some(LinkFault::Cut));
+    let resets = unit.slots[0].resets.get();
+    unit.process.borrow().iter().for_each(|process| process.signals.kill.cancel());
+    unit.slots.iter().for_each(|slot| drop(slot.serves.take()));
+    let mut stale = Vec::new();
+    let absence = async {
+        sleep(EXPIRY_TIME).await;
+        service.release.replace(Some(Release {
+            began: Instant::now(),
+            ignores_lost: false,
+            has_standby: false,
+        }));
+        let copies = site.copies_of(unit);
+        if operator::ctl(&site, &format!("restart {} --hold 2s", service.name)).await == 0 {
+            stale = copies;
+        }
+    };
+    unit.faults.during(absence).await;
+    site.links.set_fault(unit.party, None);
+    sleep(CATCH_UP_TIME).await;
+    await_release(&site, service).await;
+    // A supervisor that has lost its state cannot tell a restart that it has missed from an earlier one.
+    if !stale.is_empty() && unit.slots[0].resets.get() == resets {
+        site.count("missed restarts");
+        if let Some(copy) = stale.iter().find(|copy| !copy.exited.is_cancelled()) {
+            site.checker.violated(format!("Settled: {} has outlasted a restart", copy.id));
+        }
+    }
 }
 
 /// Returns the registry to the time before a running deploy, while a balancer that uses the new version is cut off.
@@ -101,6 +178,13 @@ pub async fn rewind_during_trial(cluster: &Cluster, site: &Site) {
         site.checker
             .violated(format!("Drained: {} has not failed its trial, but lb-{number} loses it", copy.id));
     }
+}
+
+async fn await_release(site: &Site, service: &Service) {
+    if let Some(state) = operator::await_end(site, service.name).await {
+        service.version.replace(state.current_version);
+    }
+    service.release.take();
 }
 
 fn overlapping_service(site: &Site) -> Option<&Rc<Service>> {
