@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::drains::{has_guard_failed, is_drained_by_order};
 use super::model::{
     PROPAGATION, SLACK, View, absences, caught_up, concluded, may_be_out_of_service, overlap, restartable,
-    stops_first,
+    stops_first, was_on_trial,
 };
 use super::verdicts::Excuse;
 use crate::site_log::{
@@ -431,7 +431,8 @@ impl Failure<'_> {
     /// Copies that can overlap must be kept for a lost balancer in any case. A rollback is never refused for one.
     fn is_ignored_by(&self, command: &Command) -> bool {
         let overrides = stops_first(self.log, self.service, command)
-            && (command.has("--ignore-lost-balancers") || command.action == Action::Rollback(self.service));
+            && (command.has("--ignore-lost-balancers") || command.action == Action::Rollback(self.service))
+            || self.is_open_at_rollback_of(command);
         let is_cut_off = |fault: &Fault| {
             let until_back =
                 fault.during.start..caught_up(self.log, &[self.request.via], fault.during.end, 0);
@@ -440,6 +441,19 @@ impl Failure<'_> {
         let is_ignored =
             overrides && self.log.faults.iter().any(is_cut_off) || self.is_passed_over_by(command);
         is_ignored && !command.was_refused() && overlap(&self.period_of(command), &self.request.during)
+    }
+
+    /// The copies of a deploy that has rolled back are not kept, because only their end takes them away from such a balancer.
+    fn is_open_at_rollback_of(&self, command: &Command) -> bool {
+        let Some((deploy, copy)) = command.deploy.as_ref().zip(self.log.copy_of(self.request)) else {
+            return false;
+        };
+        let Range { start, end } = self.request.during;
+        command.replaces(self.service)
+            && deploy.promoted.is_none()
+            && deploy.to == copy.version
+            && copy.ended.is_some_and(|ended| (start..end + SLACK).contains(&ended))
+            && was_on_trial(self.log, copy, start..end)
     }
 
     /// A stopped balancer refuses no replacement. Copies are kept for it only if they can overlap and its host is in service.

@@ -29,7 +29,8 @@ pub enum Excuse {
     /// The link between the balancer and a copy is faulty, and health checks cannot have moved the traffic away.
     CopyUnreachable,
     /// The operator replaced copies that cannot overlap, although the balancer was cut off from the registry or
-    /// stopped. Or they replaced any copies while the balancer was stopped and its host was drained.
+    /// stopped. Or they replaced any copies while the balancer was stopped and its host was drained. Or a deploy
+    /// rolled back while the balancer was cut off, and had the request open at a new copy.
     BalancerIgnored,
     /// The balancer accepted no connection, because it was finishing its requests after SIGTERM, stopped or starting again.
     BalancerRestarted,

@@ -214,6 +214,20 @@ fn another_program_gets_requests_only_until_the_lease_ends() {
 }
 
 #[test]
+fn rollback_cuts_only_the_open_requests_of_a_lost_balancer_at_the_new_copies() {
+    let rolled_back = |copy| {
+        let site = Site::new().copy(Web, 1, "v2-fails", 31).stop(copy, 39);
+        let site = site.promote(30..40, Action::Deploy(Web), "deploy v2-fails", ("v1", "v2-fails"));
+        let site = site.amend(|it| (it.exit, it.deploy.as_mut().unwrap().promoted) = (Some(7), None));
+        site.ended(37..39, Kind::LongAnswer, Ending::Broken).such_that(|request| request.copy = Some(copy))
+    };
+    let lost = |site: Site| site.cut(10..60, Role::Node(1), Role::Balancer(1));
+    lost(rolled_back(3)).gives("BalancerIgnored");
+    lost(rolled_back(WEB_1)).gives("Whole");
+    rolled_back(3).gives("Whole");
+}
+
+#[test]
 fn old_copies_are_kept_for_a_stopped_balancer_if_they_can_be() {
     let stopped = || Site::new().stopped(10..50);
     stopped().refused(40).gives("BalancerRestarted");
