@@ -11,6 +11,9 @@ use std::fmt;
 /// The reason that a registration gives for a drain of its own instance. Any other reason is an operator's.
 pub const OWN_DRAIN_REASON: &str = "shutting down";
 
+/// The reason of an obstacle for an instance that the balancer has yet to check. It says nothing about the instance's health.
+pub const UNCHECKED_REASON: &str = "waiting for a health check";
+
 /// Why an instance that is up is not in rotation at a balancer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant describes its fields")]

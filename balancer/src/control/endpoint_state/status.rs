@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use flux_records::released_texts::UNCHECKED_REASON;
+
 use super::{EndpointState, Superseded, Verdict};
 use crate::control::record::InstanceStatus;
 use crate::pool::{Entry, HealthStatus, RAMP_FULL};
@@ -64,7 +66,7 @@ impl EndpointState {
         Some(match (self.health(), &self.probe_failure) {
             ((HealthStatus::Unusable | HealthStatus::Superseded | HealthStatus::Ejected, why), _) => why,
             (_, Some(failure)) => failure.clone(),
-            ((HealthStatus::Up | HealthStatus::Unproven, _), None) => "waiting for a health check".into(),
+            ((HealthStatus::Up | HealthStatus::Unproven, _), None) => UNCHECKED_REASON.into(),
             ((_, why), None) => format!("waiting for more health checks after {why}"),
         })
     }

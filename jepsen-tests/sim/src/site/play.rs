@@ -117,6 +117,10 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
         play_scene(&mut world, scenes::restart_after_start_without_registry(site.clone())).await;
         settle(&mut world, &site).await;
     }
+    if site.one_in(3) {
+        play_scene(&mut world, scenes::return_during_guarded_drain(site.clone())).await;
+        settle(&mut world, &site).await;
+    }
     if site.one_in(2) {
         play_scene(&mut world, scenes::return_with_late_catalog(site.clone())).await;
         settle(&mut world, &site).await;

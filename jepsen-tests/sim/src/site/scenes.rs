@@ -9,7 +9,7 @@ use registry_catalog::ServiceName;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::links::LinkFault;
-use super::truth::{RECONNECT_TIME, Release, Replica, Service, Site};
+use super::truth::{Order, RECONNECT_TIME, Release, Replica, Service, Site};
 use super::{operator, rules};
 use crate::cluster::Cluster;
 
@@ -145,6 +145,36 @@ pub async fn restart_after_start_without_registry(site: Rc<Site>) {
             site.checker.violated(format!("Settled: {} has outlasted a restart", copy.id));
         }
     }
+}
+
+/// Lets the balancers return from a cut while a drain waits for `minReady`, and report a copy that they have yet to check.
+pub async fn return_during_guarded_drain(site: Rc<Site>) {
+    let Some(service) = overlapping_service(&site) else { return };
+    let Some(unit) = site.units.iter().find(|unit| Rc::ptr_eq(&unit.service, service)) else { return };
+    let Some(crashed) = site.copies_of(unit).pop().filter(|copy| copy.place().order.get() == Order::Up)
+    else {
+        return;
+    };
+    let set_min_ready = async |count| {
+        operator::ctl(&site, &format!("service set {} --min-ready {count}", service.name)).await
+    };
+    let set_links = |fault| site.proxies.iter().for_each(|proxy| site.links.set_fault(proxy.party, fault));
+    set_min_ready(100).await;
+    site.note(unit.party, "the balancers are cut off, a copy crashes, and its replacement is drained");
+    set_links(Some(LinkFault::Cut));
+    site.end(&crashed);
+    let absences = site.proxies.iter().map(|proxy| proxy.faults.during(sleep(rules::LOST_TIME * 2)));
+    tokio::join!(join_all(absences), unit.faults.during(async {}));
+    let copy = site.copies_of(unit).into_iter().find(|copy| copy.slot == crashed.slot);
+    set_links(None);
+    if let Some(copy) = copy.filter(|copy| rules::own_status(&site, copy) == Some(Status::Up)) {
+        site.count("guarded drains");
+        operator::ctl(&site, &format!("drain {} --wait --deadline 20s", copy.id)).await;
+        if rules::own_status(&site, &copy) == Some(Status::Draining) {
+            site.checker.violated(format!("Served: {} is drained despite minReady", copy.id));
+        }
+    }
+    set_min_ready(0).await;
 }
 
 /// Returns the registry to the time before a running deploy, while a balancer that uses the new version is cut off.

@@ -13,6 +13,7 @@ use std::{
 };
 
 use failpoints::Bug;
+use flux_records::released_texts::UNCHECKED_REASON;
 use registry_catalog::{Catalog, InstanceId, Record, ServiceName, Status, tables::Table};
 use serde::{Deserialize, Serialize};
 
@@ -196,12 +197,13 @@ impl Tracker {
     }
 
     /// Returns whether the supervisor, or every connected balancer with a route to the record, has reported that it does not
-    /// serve. One balancer is not enough, because it may have just started or have a faulty link.
+    /// serve. One balancer is not enough, because it may have a faulty link.
     fn is_known_not_ready(&self, record: &Record) -> bool {
         let (mut any, mut all) = (false, true);
         for entry in self.connected(record.service()) {
             let report = catalog_report(entry).filter(|report| report.revision >= record.mod_rev);
             let obstacle = report.and_then(|report| report.obstacle(&record.spec.id, ObstacleKind::NotReady));
+            let obstacle = obstacle.filter(|reason| *reason != UNCHECKED_REASON);
             let is_unrouted = report.is_some_and(|report| report.excludes(&record.spec));
             any |= obstacle.is_some();
             all &= obstacle.is_some() || is_unrouted || !entry.is_balancer();

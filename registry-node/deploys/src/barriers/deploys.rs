@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use flux_records::released_texts::NotReady;
+use flux_records::released_texts::{NotReady, UNCHECKED_REASON};
 use flux_records::{ExpiredInstance, LostBalancers};
 use registry_catalog::{Health, InstanceId, Record, ServiceName};
 
@@ -31,7 +31,8 @@ impl Readiness {
 
 /// Whether an instance that is not ready for this reason may still pass its health check.
 fn passes_check(reason: &str) -> bool {
-    matches!(NotReady::parse(reason), NotReady::Ejected { .. } | NotReady::TagRejected { .. })
+    reason == UNCHECKED_REASON
+        || matches!(NotReady::parse(reason), NotReady::Ejected { .. } | NotReady::TagRejected { .. })
 }
 
 impl Tracker {

@@ -71,9 +71,13 @@ impl Leader {
 
     /// Acknowledges the current revision with the instances in `not_ready` out of rotation.
     fn ack(&mut self, participant: &str, not_ready: &[&str]) {
+        self.ack_because(participant, not_ready, "503");
+    }
+
+    fn ack_because(&mut self, participant: &str, not_ready: &[&str], reason: &str) {
         self.seq += 1;
         let obstacle =
-            |name: &&str| (id(name), Obstacle { kind: ObstacleKind::NotReady, reason: "503".into() });
+            |name: &&str| (id(name), Obstacle { kind: ObstacleKind::NotReady, reason: reason.into() });
         let ack = Acknowledgement {
             id: participant.into(),
             revision: self.catalog.revision(),
@@ -274,6 +278,15 @@ fn instance_drains_at_once_only_if_no_balancer_uses_it() {
     leader.join("new");
     leader.ack("new", &["a", "b", "c"]);
     assert_eq!([leader.decision("a"), leader.decision("b")], ["at once", "wait"]);
+}
+
+#[test]
+fn instance_that_no_balancer_has_checked_yet_does_not_drain_at_once() {
+    let mut leader = Leader::new(3, &["p"]);
+    leader.ack_because("p", &["a"], "waiting for a health check");
+    assert_eq!(leader.decision("a"), "wait");
+    let record = leader.catalog.get(&id("a")).unwrap();
+    assert!(matches!(leader.tracker.readiness(record), Readiness::Unsure(_)));
 }
 
 #[test]
