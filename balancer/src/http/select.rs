@@ -167,7 +167,7 @@ impl UpstreamSelector {
         // A release can fail by closing its connections, so that counts for both versions of a deploy.
         let is_evidence = fault == Fault::Stale && context.metrics.is_judged();
         if is_evidence || !fault.may_be_harmless() && fault != Fault::InvalidForHttp2 {
-            context.metrics.count_failure(fault == Fault::Timeout);
+            context.metrics.count_failure(fault.is_timeout());
         }
         if fault == Fault::Broke {
             // A failed upgrade has not been reported.

@@ -48,6 +48,11 @@ impl Fault {
         matches!(self, Fault::Unsent | Fault::Declined | Fault::Stale)
     }
 
+    /// Whether the attempt was given up while it was waiting for its response.
+    pub fn is_timeout(self) -> bool {
+        matches!(self, Fault::EndpointDown | Fault::Timeout)
+    }
+
     /// Whether the endpoint may have received the request.
     pub fn may_be_delivered(self) -> bool {
         matches!(self, Fault::Stale | Fault::Broke | Fault::EndpointDown | Fault::Timeout)

@@ -384,6 +384,29 @@ async fn a_restart_without_the_registry_keeps_repeating() {
     assert_eq!(client::get(lb.http, "/500").await.unwrap().text(), "v1");
 }
 
+/// The leader excuses only timeouts while a new copy warms up.
+#[cfg(feature = "system-tests")]
+#[tokio::test(flavor = "multi_thread")]
+async fn request_that_leaves_a_busy_copy_counts_as_a_timeout() {
+    use std::sync::atomic::{AtomicBool, Ordering};
+    static IS_BUSY: AtomicBool = AtomicBool::new(false);
+    async fn serve_with_one_worker(version: &'static str, mut connection: Connection) {
+        while let Some(head) = connection.request().await {
+            if version == "v2" && (head.starts_with("POST") || IS_BUSY.load(Ordering::SeqCst)) {
+                IS_BUSY.store(true, Ordering::SeqCst);
+                std::future::pending::<()>().await;
+            }
+            connection.respond("200 OK", version).await;
+        }
+    }
+    let system = System::start_with("healthCheckInterval: 100ms\n", &json!({}), serve_with_one_worker).await;
+    system.enter("STEPS", 100, true).await;
+    let _post = tokio::spawn(client::post(system.lb.http, "/", ""));
+    eventually("its worker is busy", async || IS_BUSY.load(Ordering::SeqCst)).await;
+    assert_eq!(system.get("/").await, (200, "v1".to_owned()));
+    system.expect_observations(&[("v2 safe timed_out", 1), ("v2 other silent", 1)]).await;
+}
+
 #[cfg(feature = "system-tests")]
 #[tokio::test(flavor = "multi_thread")]
 async fn a_release_that_hangs_fails_long_before_the_response_timeout() {

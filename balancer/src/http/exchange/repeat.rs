@@ -53,7 +53,7 @@ impl<D: Downstream> Exchange<'_, D> {
         {
             return None;
         }
-        self.context.metrics.count_failure(fault == Fault::Timeout);
+        self.context.metrics.count_failure(fault.is_timeout());
         self.repeat(endpoint, detail)
     }
 
