@@ -145,11 +145,17 @@ fn failing_writes(log: &SiteLog, period: &Range<u64>) -> Option<String> {
 
 fn failing_requests(log: &SiteLog, harmed: &[&Request], period: &Range<u64>) -> Option<String> {
     let run = period.start + PATIENCE..period.end;
+    // Its refusals are a new outage, which `missing_balancer` judges.
+    let has_begun_to_stop = |balancer| {
+        let mut stops = log.faults.iter().filter(|it| it.effect.stops_gracefully(balancer));
+        stops.any(|it| period.contains(&it.during.start) && overlap(&it.during, &run))
+    };
     let mut pairs = log
         .all_hosts()
         .into_iter()
         .filter(|host| !is_declared_off(log, *host, &run))
         .map(Role::Balancer)
+        .filter(|balancer| !has_begun_to_stop(*balancer))
         .flat_map(|balancer| Service::ALL.map(|service| (balancer, service)));
     // Only a request that starts after the period shows that the failure outlasts it, unless another fault has begun.
     let next_fault = log.faults.iter().map(|it| it.during.start).filter(|start| *start >= period.end).min();

@@ -43,7 +43,12 @@ pub(super) fn is_drained_by_order(view: &View<'_>, hosts: &[Host]) -> bool {
     let mut all_out = 0;
     let mut last_order = None;
     for host in hosts {
-        let drains = view.drains(*host);
+        let mut drains = view.drains(*host);
+        // A guarded drain takes nothing away from a copy that an order has already taken out.
+        for guarded in drains.clone().into_iter().filter(|drain| !is_order(log, drain)) {
+            let during = guarded.during.start..guarded.during.start;
+            drains.extend(View { during, observer: Role::Operator, ..*view }.drains(*host));
+        }
         let starts = drains.iter().map(|drain| drain.during.start).chain(missing_since(view, *host));
         let Some(out) = starts.min() else { return false };
         all_out = all_out.max(out);

@@ -112,9 +112,12 @@ impl Failure<'_> {
     fn has_picked_port_at_end_of_reuse(&self, fault: &Fault) -> bool {
         let Effect::ReusePorts(host) = fault.effect else { return false };
         let is_dead = |copy: &Process| copy.host == host && !copy.runs_at(self.request.during.start);
+        // The call may use a connection to that program, whose end the caller has yet to notice.
+        let Range { start, end } = self.request.during;
+        let connected = Request { during: start.saturating_sub(SLACK)..end, ..self.request.clone() };
         self.log.copy_of(self.request).is_some_and(is_dead)
-            && overlap(&(fault.during.end.saturating_sub(SLACK)..fault.during.end), &self.request.during)
-            && may_reach_reused_port(self.log, self.request)
+            && overlap(&(fault.during.end.saturating_sub(SLACK)..fault.during.end), &connected.during)
+            && may_reach_reused_port(self.log, &connected)
     }
 
     /// Returns whether the copies on `host` may have lost their leases, while the balancer cannot keep them.

@@ -474,7 +474,10 @@ fn doctor_notices_thirty_seconds_of_failures() {
     let failing = (20..60).fold(Site::new(), Site::failed);
     let unreachable = failing.clone().cut(20..60, Role::Balancer(1), Role::Services(1));
     unreachable.clone().doctor(40, &[]).gives("CopyUnreachable");
-    unreachable.doctor(55, &[]).gives("Diagnosed CopyUnreachable");
+    unreachable.clone().doctor(55, &[]).gives("Diagnosed CopyUnreachable");
+    let stop = |from: u64| Effect::Stop { host: 1, exited: (from + 10) * SECOND };
+    unreachable.clone().fault(50..70, stop(50)).doctor(55, &[]).gives("CopyUnreachable");
+    unreachable.fault(30..45, stop(30)).doctor(55, &[]).gives("Diagnosed CopyUnreachable");
     failing.set(10, Web, Setting::State(State::Stopped)).doctor(55, &[]).gives("Ordered");
 }
 
@@ -762,5 +765,7 @@ fn drain_during_the_supervisors_own_reaches_the_next_copy_on_its_port() {
 fn call_to_a_reused_port_may_break_when_the_other_program_ends() {
     let reused = || Site::new().fault(20..30, Effect::ReusePorts(1)).stop(WEB_1, 20);
     reused().failed_call(29, Some(WEB_1)).lasting(1).gives("PortReused");
+    reused().failed_call(31, Some(WEB_1)).gives("PortReused");
+    reused().failed_call(33, Some(WEB_1)).gives("Served");
     reused().failed_call(29, Some(WEB_2)).lasting(1).gives("Served");
 }

@@ -167,6 +167,10 @@ fn tcp_port_depends_only_on_the_primary() {
     site().drain_host(20, 2, "hosts drain").not_connected(22).gives("Served");
     site().drain_host(20, 2, "hosts drain --force").not_connected(22).gives("Ordered");
     site().min_ready(Pay).set_status(20, PRIMARY, "drain --wait").not_connected(22).gives("Served");
+    let ordered = || site().min_ready(Pay).set_status(10, PRIMARY, "maintenance");
+    ordered().set_status(40, PRIMARY, "drain --wait").not_connected(60).gives("Ordered");
+    let restored = ordered().set_status(20, PRIMARY, "up");
+    restored.set_status(40, PRIMARY, "drain --wait").not_connected(60).gives("Served");
     site().crash(PAY, 20).not_connected(25).gives("Served");
     site().crash(PRIMARY, 20).not_connected(25).gives("CopyCrashed");
     site().cut(10..40, Role::Services(2), Role::Node(1)).not_connected(25).gives("LeaseExpired");
