@@ -388,23 +388,19 @@ async fn a_restart_without_the_registry_keeps_repeating() {
 #[cfg(feature = "system-tests")]
 #[tokio::test(flavor = "multi_thread")]
 async fn request_that_leaves_a_busy_copy_counts_as_a_timeout() {
-    use std::sync::atomic::{AtomicBool, Ordering};
-    static IS_BUSY: AtomicBool = AtomicBool::new(false);
-    async fn serve_with_one_worker(version: &'static str, mut connection: Connection) {
-        while let Some(head) = connection.request().await {
-            if version == "v2" && (head.starts_with("POST") || IS_BUSY.load(Ordering::SeqCst)) {
-                IS_BUSY.store(true, Ordering::SeqCst);
-                std::future::pending::<()>().await;
-            }
-            connection.respond("200 OK", version).await;
-        }
-    }
-    let system = System::start_with("healthCheckInterval: 100ms\n", &json!({}), serve_with_one_worker).await;
+    let (system, busy) = (System::start("healthCheckInterval: 100ms\n").await, Backend::start("busy"));
+    system.registry.register_as("busy", &busy.url(), &json!({"version": "v2"}));
+    system.registry.deregister("v2");
+    system.lb.wait_for_rotation(&["busy", "v1"]).await;
     system.enter("STEPS", 100, true).await;
-    let _post = tokio::spawn(client::post(system.lb.http, "/", ""));
-    eventually("its worker is busy", async || IS_BUSY.load(Ordering::SeqCst)).await;
-    assert_eq!(system.get("/").await, (200, "v1".to_owned()));
-    system.expect_observations(&[("v2 safe timed_out", 1), ("v2 other silent", 1)]).await;
+    let holds = async |count| busy.seen.open.load(Ordering::SeqCst) == count;
+    let _post = tokio::spawn(client::post(system.lb.http, "/held", ""));
+    eventually("the oldest request is held", async || holds(1).await).await;
+    let get = tokio::spawn(client::get(system.lb.http, "/held"));
+    eventually("another waits behind it", async || holds(2).await).await;
+    busy.seen.sick.store(true, Ordering::SeqCst);
+    assert_eq!(get.await.unwrap().unwrap().text(), "v1");
+    system.expect_observations(&[("v2 safe timed_out", 1), ("v2 other timed_out", 1)]).await;
 }
 
 #[cfg(feature = "system-tests")]

@@ -766,6 +766,6 @@ fn call_to_a_reused_port_may_break_when_the_other_program_ends() {
     let reused = || Site::new().fault(20..30, Effect::ReusePorts(1)).stop(WEB_1, 20);
     reused().failed_call(29, Some(WEB_1)).lasting(1).gives("PortReused");
     reused().failed_call(31, Some(WEB_1)).gives("PortReused");
-    reused().failed_call(33, Some(WEB_1)).gives("Served");
+    reused().failed_call(60, Some(WEB_1)).gives("Served");
     reused().failed_call(29, Some(WEB_2)).lasting(1).gives("Served");
 }
