@@ -125,6 +125,10 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
         play_scene(&mut world, scenes::return_with_late_catalog(site.clone())).await;
         settle(&mut world, &site).await;
     }
+    if site.one_in(2) {
+        play_scene(&mut world, scenes::rejoin_after_drain(site.clone())).await;
+        settle(&mut world, &site).await;
+    }
     if site.one_in(6) && !world.has_failed() {
         scenes::rewind_during_trial(&world.cluster, &site).await;
     }

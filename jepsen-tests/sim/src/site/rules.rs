@@ -151,7 +151,7 @@ fn is_covered(site: &Site, proxy: &Proxy, copy: &Rc<Replica>) -> bool {
 }
 
 /// Returns the phase of each entry that the roster has for `proxy`.
-fn recorded_phases(site: &Site, proxy: &Proxy) -> Vec<Phase> {
+pub fn recorded_phases(site: &Site, proxy: &Proxy) -> Vec<Phase> {
     let name = format!("lb-{}", proxy.party.0);
     site.committed(|catalog| {
         catalog

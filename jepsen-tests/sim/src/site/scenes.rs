@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use flux_client::Status;
 use futures_util::future::join_all;
-use registry_catalog::ServiceName;
+use registry_catalog::{Phase, ServiceName};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::links::LinkFault;
@@ -16,8 +16,8 @@ use crate::cluster::Cluster;
 /// Within this time a lease expires, and a request that a balancer holds for lack of an instance fails.
 const EXPIRY_TIME: Duration = Duration::from_secs(50);
 
-/// Within this time a deploy that stops first has prepared the hosts and has the requests held.
-const ORDER_TIME: Duration = Duration::from_secs(30);
+/// How long a scene waits for the step of a deploy or a stop at which it injects its fault.
+const STEP_TIME: Duration = Duration::from_secs(30);
 
 /// Within this time a host that has returned replaces the copies of a release that it has missed.
 const CATCH_UP_TIME: Duration = Duration::from_secs(60);
@@ -83,12 +83,7 @@ pub async fn deny_during_stop_first(site: Rc<Site>) {
     service.exclusive_versions.borrow_mut().insert("good800".to_owned());
     service.release.replace(Some(Release { began: Instant::now(), ignores_lost: false, has_standby: false }));
     operator::ctl(&site, &format!("deploy {name} good800 --hold 2s --stop-first --detach")).await;
-    let order = async {
-        while !site.committed(|catalog| catalog.versions(&name).orders.stops_old) {
-            sleep(Duration::from_millis(1)).await;
-        }
-    };
-    if timeout(ORDER_TIME, order).await.is_ok() {
+    if until(|| site.committed(|catalog| catalog.versions(&name).orders.stops_old)).await {
         site.note(unit.party, "its token is denied while a deploy stops its copies");
         site.links.set_fault(unit.party, Some(LinkFault::Denied));
         let denial = async {
@@ -177,6 +172,50 @@ pub async fn return_during_guarded_drain(site: Rc<Site>) {
     set_min_ready(0).await;
 }
 
+/// Lets a host's balancer that has stopped join the roster, with its cached catalog, just after a drain has passed it over.
+pub async fn rejoin_after_drain(site: Rc<Site>) {
+    let (Some(service), [balancer, _]) = (overlapping_service(&site), &site.proxies[..]) else { return };
+    if !balancer.is_of_host {
+        return;
+    }
+    sleep(RECONNECT_TIME * 2).await;
+    site.note(balancer.party, "it stops, and rejoins without a new catalog while a deploy drains a copy");
+    let old = Vec::from_iter(
+        site.copies.borrow().iter().filter(|it| Rc::ptr_eq(&it.unit.service, service)).cloned(),
+    );
+    let absence = async {
+        balancer.process.borrow().iter().for_each(|(_, signals)| signals.stop.cancel());
+        if !until(|| rules::recorded_phases(&site, balancer) == [Phase::Stopped]).await {
+            return;
+        }
+        site.links.set_fault(balancer.party, Some(LinkFault::Denied));
+        service.release.replace(Some(Release {
+            began: Instant::now(),
+            ignores_lost: false,
+            has_standby: false,
+        }));
+        operator::ctl(&site, &format!("deploy {} good850 --hold 2s --standby 0s --detach", service.name))
+            .await;
+        if until(|| old.iter().any(|copy| rules::own_status(&site, copy) == Some(Status::Draining))).await {
+            sleep(site.millis(100..400)).await;
+            site.count("late rejoins");
+            site.links.set_fault(balancer.party, Some(LinkFault::WatchStalled));
+            balancer.process.borrow().iter().for_each(|(_, signals)| signals.kill.cancel());
+            sleep(Duration::from_secs(10)).await;
+            if let Some(copy) = old.iter().find(|copy| copy.is_signalled.get()) {
+                let number = balancer.party.0;
+                site.checker.violated(format!(
+                    "Drained: {} is stopped, but lb-{number} has not seen its drain",
+                    copy.id
+                ));
+            }
+        }
+    };
+    balancer.faults.during(absence).await;
+    site.links.set_fault(balancer.party, None);
+    await_release(&site, service).await;
+}
+
 /// Returns the registry to the time before a running deploy, while a balancer that uses the new version is cut off.
 /// The checker cannot follow that, so the run ends with this scene.
 pub async fn rewind_during_trial(cluster: &Cluster, site: &Site) {
@@ -208,6 +247,16 @@ pub async fn rewind_during_trial(cluster: &Cluster, site: &Site) {
         site.checker
             .violated(format!("Drained: {} has not failed its trial, but lb-{number} loses it", copy.id));
     }
+}
+
+/// Returns whether `has_happened` becomes true within [`STEP_TIME`].
+async fn until(has_happened: impl Fn() -> bool) -> bool {
+    let wait = async {
+        while !has_happened() {
+            sleep(Duration::from_millis(1)).await;
+        }
+    };
+    timeout(STEP_TIME, wait).await.is_ok()
 }
 
 async fn await_release(site: &Site, service: &Service) {

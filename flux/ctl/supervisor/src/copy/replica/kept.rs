@@ -6,7 +6,7 @@ use flux_client::internal::{call, out_of_rotation_since};
 use flux_client::{Client, Code, Error, ParticipantState, Status};
 use flux_records::LostBalancers;
 use proto::registry::v1::ListAbsentBalancersRequest;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::copy::context::{Context, Event};
@@ -17,6 +17,9 @@ const KEEP_MAX: Duration = Duration::from_hours(24);
 
 /// The pause between two readings of the roster.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How long the list of the stopped balancers may delay a drain.
+const LISTING_TIME: Duration = Duration::from_secs(1);
 
 /// Stands in for the names while the registry cannot say which balancers have seen the drain.
 const UNKNOWN: &str = "balancers whose state is unknown";
@@ -38,11 +41,20 @@ async fn drain_and_keep(
     released: &CancellationToken,
 ) -> Option<Cut> {
     let end = Instant::now() + KEEP_MAX;
-    let mut wait =
-        Wait { context, is_confirmed: false, passed_over: Vec::new(), drained_at: None, kept: None };
+    let mut wait = Wait {
+        context,
+        is_confirmed: false,
+        passed_over: Vec::new(),
+        stopped: Vec::new(),
+        drained_at: None,
+        kept: None,
+    };
     loop {
         wait.is_confirmed = false;
         wait.passed_over.clear();
+        if !drain.force && !released.is_cancelled() {
+            wait.note_stopped().await;
+        }
         let force = drain.force || wait.kept.is_some();
         let awaits_registry = drain.awaits_registry && !released.is_cancelled() && Instant::now() < end;
         let cut = match entry.drain(Drain { force, awaits_registry, ..drain }).await {
@@ -84,6 +96,8 @@ struct Wait<'c, 'a, 's> {
     is_confirmed: bool,
     /// The ids of the lost participants for which the last drain has not waited.
     passed_over: Vec<String>,
+    /// The ids of the balancers that were stopped when the last drain began.
+    stopped: Vec<String>,
     /// A revision at which the instance was no longer up.
     drained_at: Option<u64>,
     /// The names of the balancers that the plan was last told.
@@ -101,6 +115,14 @@ enum Users {
 }
 
 impl Wait<'_, '_, '_> {
+    /// Call it before a drain. Its barrier passes over the stopped balancers, and one may rejoin before they are read again.
+    async fn note_stopped(&mut self) {
+        let listing = Box::pin(call(&self.context.session.client, ListAbsentBalancersRequest::default()));
+        let absent = timeout(LISTING_TIME, listing).await.ok().and_then(Result::ok);
+        let absent = absent.into_iter().flat_map(|answer| answer.value.balancers);
+        self.stopped = absent.filter(|it| it.stopped && it.keeps_copies).map(|it| it.id).collect();
+    }
+
     /// Waits while balancers may send new requests. Returns whether the drain must be repeated.
     async fn run(&mut self, entry: &CopyRegistration<'_, '_>) -> bool {
         let mut has_waited = false;
@@ -136,6 +158,9 @@ impl Wait<'_, '_, '_> {
             Err(_) if self.is_confirmed && self.kept.is_none() => Vec::new(),
             answer => answer?.value.balancers,
         };
+        if self.stopped.iter().any(|id| absent.iter().all(|it| it.id != *id)) {
+            return Ok(Users::Returned);
+        }
         let unaware: Vec<_> =
             absent.extract_if(.., |it| !it.keeps_copies || !entry.was_known_at(it.revision)).collect();
         let stopped = absent.iter().filter(|it| it.stopped).map(|it| it.name.as_str());
