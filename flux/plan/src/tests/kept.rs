@@ -74,6 +74,7 @@ fn copy_on_trial_is_kept_only_if_the_registry_has_lost_its_deploy() {
         host.plan.assign(&next);
         assert_eq!(host.act(), "stop 2");
         assert_eq!(host.keep(2), actions, "revision {revision}");
+        assert_eq!(host.states() == "v1 Ready, v2 Kept", revision == 4, "revision {revision}");
     }
 }
 

@@ -101,34 +101,13 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
         play_scene(&mut world, hangs::judge_one(site.clone())).await;
         settle(&mut world, &site).await;
     }
-    if site.one_in(8) {
-        play_scene(&mut world, scenes::let_leases_expire(site.clone())).await;
-        settle(&mut world, &site).await;
-    }
-    if site.one_in(4) {
-        play_scene(&mut world, scenes::stop_during_short_cut(site.clone())).await;
-        settle(&mut world, &site).await;
-    }
-    if site.one_in(3) {
-        play_scene(&mut world, scenes::deny_during_stop_first(site.clone())).await;
-        settle(&mut world, &site).await;
-    }
-    if site.one_in(3) {
-        play_scene(&mut world, scenes::restart_after_start_without_registry(site.clone())).await;
-        settle(&mut world, &site).await;
-    }
-    if site.one_in(3) {
-        play_scene(&mut world, scenes::return_during_guarded_drain(site.clone())).await;
-        settle(&mut world, &site).await;
-    }
-    if site.one_in(2) {
-        play_scene(&mut world, scenes::return_with_late_catalog(site.clone())).await;
-        settle(&mut world, &site).await;
-    }
-    if site.one_in(2) {
-        play_scene(&mut world, scenes::rejoin_after_drain(site.clone())).await;
-        settle(&mut world, &site).await;
-    }
+    play_one_in(8, &mut world, &site, scenes::let_leases_expire(site.clone())).await;
+    play_one_in(4, &mut world, &site, scenes::stop_during_short_cut(site.clone())).await;
+    play_one_in(3, &mut world, &site, scenes::deny_during_stop_first(site.clone())).await;
+    play_one_in(3, &mut world, &site, scenes::restart_after_start_without_registry(site.clone())).await;
+    play_one_in(3, &mut world, &site, scenes::return_during_guarded_drain(site.clone())).await;
+    play_one_in(2, &mut world, &site, scenes::return_with_late_catalog(site.clone())).await;
+    play_one_in(2, &mut world, &site, scenes::rejoin_after_drain(site.clone())).await;
     if site.one_in(6) && !world.has_failed() {
         scenes::rewind_during_trial(&world.cluster, &site).await;
     }
@@ -174,6 +153,14 @@ async fn finish(world: &mut World, mut tasks: JoinSet<()>) {
     };
     if !world.wait(COMMAND_TIME, have_ended).await && !world.has_failed() {
         world.cluster.checker().violated(format!("Settled: a command still runs after {COMMAND_TIME:?}"));
+    }
+}
+
+/// Plays `scene` in one of `odds` runs, and then lets the site settle.
+async fn play_one_in(odds: u32, world: &mut World, site: &Site, scene: impl Future<Output = ()> + 'static) {
+    if site.one_in(odds) {
+        play_scene(world, scene).await;
+        settle(world, site).await;
     }
 }
 

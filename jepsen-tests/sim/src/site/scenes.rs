@@ -61,11 +61,7 @@ pub async fn return_with_late_catalog(site: Rc<Site>) {
     site.links.set_fault(balancer.party, Some(LinkFault::Cut));
     let absence = async {
         sleep(rules::LOST_TIME).await;
-        service.release.replace(Some(Release {
-            began: Instant::now(),
-            ignores_lost: false,
-            has_standby: true,
-        }));
+        begin_release(service, true);
         operator::ctl(&site, &format!("deploy {} good900 --hold 2s --standby 40s", service.name)).await;
         site.links.set_fault(balancer.party, Some(LinkFault::WatchStalled));
         sleep(site.millis(15_000..30_000)).await;
@@ -81,7 +77,7 @@ pub async fn deny_during_stop_first(site: Rc<Site>) {
     let Some(unit) = site.units.iter().find(|unit| Rc::ptr_eq(&unit.service, service)) else { return };
     let name = ServiceName::new(service.name).expect("the name is valid");
     service.exclusive_versions.borrow_mut().insert("good800".to_owned());
-    service.release.replace(Some(Release { began: Instant::now(), ignores_lost: false, has_standby: false }));
+    begin_release(service, false);
     operator::ctl(&site, &format!("deploy {name} good800 --hold 2s --stop-first --detach")).await;
     if until(|| site.committed(|catalog| catalog.versions(&name).orders.stops_old)).await {
         site.note(unit.party, "its token is denied while a deploy stops its copies");
@@ -119,11 +115,7 @@ pub async fn restart_after_start_without_registry(site: Rc<Site>) {
     let mut stale = Vec::new();
     let absence = async {
         sleep(EXPIRY_TIME).await;
-        service.release.replace(Some(Release {
-            began: Instant::now(),
-            ignores_lost: false,
-            has_standby: false,
-        }));
+        begin_release(service, false);
         let copies = site.copies_of(unit);
         if operator::ctl(&site, &format!("restart {} --hold 2s", service.name)).await == 0 {
             stale = copies;
@@ -189,11 +181,7 @@ pub async fn rejoin_after_drain(site: Rc<Site>) {
             return;
         }
         site.links.set_fault(balancer.party, Some(LinkFault::Denied));
-        service.release.replace(Some(Release {
-            began: Instant::now(),
-            ignores_lost: false,
-            has_standby: false,
-        }));
+        begin_release(service, false);
         operator::ctl(&site, &format!("deploy {} good850 --hold 2s --standby 0s --detach", service.name))
             .await;
         if until(|| old.iter().any(|copy| rules::own_status(&site, copy) == Some(Status::Draining))).await {
@@ -257,6 +245,10 @@ async fn until(has_happened: impl Fn() -> bool) -> bool {
         }
     };
     timeout(STEP_TIME, wait).await.is_ok()
+}
+
+fn begin_release(service: &Service, has_standby: bool) {
+    service.release.replace(Some(Release { began: Instant::now(), ignores_lost: false, has_standby }));
 }
 
 async fn await_release(site: &Site, service: &Service) {
