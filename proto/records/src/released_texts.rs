@@ -151,6 +151,29 @@ impl fmt::Display for MinDrainLeft {
     }
 }
 
+/// A balancer that a barrier has passed over because it has stopped, as a warning in the barrier's report.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoppedBalancer<'a> {
+    /// The balancer's name.
+    pub name: &'a str,
+}
+
+impl<'a> StoppedBalancer<'a> {
+    const PREFIX: &'static str = "the balancer ";
+    const SUFFIX: &'static str = " has stopped, and applies this only once it reaches the registry again";
+
+    /// Returns `None` for another warning.
+    pub fn parse(text: &'a str) -> Option<StoppedBalancer<'a>> {
+        Some(StoppedBalancer { name: text.strip_prefix(Self::PREFIX)?.strip_suffix(Self::SUFFIX)? })
+    }
+}
+
+impl fmt::Display for StoppedBalancer<'_> {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}{}{}", Self::PREFIX, self.name, Self::SUFFIX)
+    }
+}
+
 /// Why a barrier does not know that a participant has applied a revision of the catalog.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "each variant describes its fields")]

@@ -85,6 +85,11 @@ fn short_texts_keep_their_wording() {
     assert_eq!(left.to_string(), "12 s left");
     assert_eq!(MinDrainLeft::parse("12 s left"), Some(left));
 
+    let balancer = StoppedBalancer { name: "b" };
+    let text = "the balancer b has stopped, and applies this only once it reaches the registry again";
+    assert_eq!(balancer.to_string(), text);
+    assert_eq!(StoppedBalancer::parse(text), Some(balancer));
+
     let order = PendingOrder { name: "a.test" };
     assert_eq!(order.to_string(), "ordering a.test");
     assert_eq!(PendingOrder::parse("ordering a.test"), Some(order));

@@ -17,7 +17,7 @@ use proto::registry::v1 as wire;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-pub(crate) use self::retirement::{Cut, Drain, Drained};
+pub(crate) use self::retirement::{Cut, Drain, Drained, PassedOver};
 use crate::release::calls::internal_marks;
 use crate::settings::launch::Launch;
 use crate::state::slot::Slot;

@@ -6,6 +6,7 @@ use flux_client::internal::{lengthen, response_timeout, retire};
 use flux_client::{BarrierOutcome, BarrierReport, Code};
 use flux_plan::Dismissal;
 use flux_records::deadline::DrainDeadline;
+use flux_records::released_texts::StoppedBalancer;
 use flux_session::output::caveats;
 use tokio::time::{sleep, timeout};
 
@@ -29,14 +30,31 @@ const DISMISSED_DRAIN_TIME: Duration = Duration::from_mins(10);
 pub(crate) enum Drained {
     /// The copy has never been registered, and no balancer knows its address.
     Unregistered,
-    /// Every balancer that runs has confirmed it.
-    Everywhere,
-    /// The barrier has not waited for the lost participants with these ids.
-    Without(Vec<String>),
+    /// The barrier has waited for all participants but these.
+    Without(PassedOver),
     /// A balancer may still have requests for the copy.
     Partly(Option<Cut>),
     /// The registry has failed, and the drain must be repeated. See [`Drain::awaits_registry`].
     NotYet,
+}
+
+/// The participants for which a drain has not waited.
+#[derive(Default)]
+pub(crate) struct PassedOver {
+    /// The ids of the lost ones.
+    pub lost: Vec<String>,
+    /// The names of the stopped balancers.
+    pub stopped: Vec<String>,
+}
+
+impl PassedOver {
+    fn by(report: &BarrierReport) -> PassedOver {
+        let stopped = report.warnings.iter().filter_map(|warning| StoppedBalancer::parse(warning));
+        PassedOver {
+            lost: report.lost.iter().map(|lost| lost.id.clone()).collect(),
+            stopped: stopped.map(|balancer| balancer.name.to_owned()).collect(),
+        }
+    }
 }
 
 /// The requests that a stop will cut, with a sentence about them.
@@ -113,10 +131,7 @@ impl CopyRegistration<'_, '_> {
         result.iter().flat_map(caveats).for_each(|caveat| self.log(&caveat));
         let id = &self.instance.id;
         let mut drained = match &result {
-            Ok(report) if !report.lost.is_empty() => {
-                Drained::Without(report.lost.iter().map(|lost| lost.id.clone()).collect())
-            }
-            Ok(report) if report.is_confirmed() => Drained::Everywhere,
+            Ok(report) if report.is_confirmed() => Drained::Without(PassedOver::by(report)),
             _ => Drained::Partly(None),
         };
         match result {

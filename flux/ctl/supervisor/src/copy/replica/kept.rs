@@ -6,20 +6,17 @@ use flux_client::internal::{call, out_of_rotation_since};
 use flux_client::{Client, Code, Error, ParticipantState, Status};
 use flux_records::LostBalancers;
 use proto::registry::v1::ListAbsentBalancersRequest;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::copy::context::{Context, Event};
-use crate::copy::registration::{CopyRegistration, Cut, Drain, Drained};
+use crate::copy::registration::{CopyRegistration, Cut, Drain, Drained, PassedOver};
 
 /// How long a copy is kept. The registry forgets a lost balancer after the same time.
 const KEEP_MAX: Duration = Duration::from_hours(24);
 
 /// The pause between two readings of the roster.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How long the list of the stopped balancers may delay a drain.
-const LISTING_TIME: Duration = Duration::from_secs(1);
 
 /// Stands in for the names while the registry cannot say which balancers have seen the drain.
 const UNKNOWN: &str = "balancers whose state is unknown";
@@ -44,17 +41,13 @@ async fn drain_and_keep(
     let mut wait = Wait {
         context,
         is_confirmed: false,
-        passed_over: Vec::new(),
-        stopped: Vec::new(),
+        passed_over: PassedOver::default(),
         drained_at: None,
         kept: None,
     };
     loop {
         wait.is_confirmed = false;
-        wait.passed_over.clear();
-        if !drain.force && !released.is_cancelled() {
-            wait.note_stopped().await;
-        }
+        wait.passed_over = PassedOver::default();
         let force = drain.force || wait.kept.is_some();
         let awaits_registry = drain.awaits_registry && !released.is_cancelled() && Instant::now() < end;
         let cut = match entry.drain(Drain { force, awaits_registry, ..drain }).await {
@@ -63,14 +56,10 @@ async fn drain_and_keep(
                 continue;
             }
             Drained::Unregistered => return None,
-            Drained::Everywhere | Drained::Without(_) if drain.force => return None,
-            // Barriers do not know the balancers that have stopped.
-            Drained::Everywhere => {
-                wait.is_confirmed = true;
-                None
-            }
-            Drained::Without(lost) => {
-                wait.passed_over = lost;
+            Drained::Without(_) if drain.force => return None,
+            Drained::Without(passed_over) => {
+                wait.is_confirmed = passed_over.lost.is_empty();
+                wait.passed_over = passed_over;
                 None
             }
             Drained::Partly(cut) if drain.force => return cut,
@@ -94,10 +83,8 @@ struct Wait<'c, 'a, 's> {
     context: &'c Context<'a, 's>,
     /// Whether every balancer that runs has confirmed the last drain.
     is_confirmed: bool,
-    /// The ids of the lost participants for which the last drain has not waited.
-    passed_over: Vec<String>,
-    /// The ids of the balancers that were stopped when the last drain began.
-    stopped: Vec<String>,
+    /// The participants for which the last drain has not waited.
+    passed_over: PassedOver,
     /// A revision at which the instance was no longer up.
     drained_at: Option<u64>,
     /// The names of the balancers that the plan was last told.
@@ -115,14 +102,6 @@ enum Users {
 }
 
 impl Wait<'_, '_, '_> {
-    /// Call it before a drain. Its barrier passes over the stopped balancers, and one may rejoin before they are read again.
-    async fn note_stopped(&mut self) {
-        let listing = Box::pin(call(&self.context.session.client, ListAbsentBalancersRequest::default()));
-        let absent = timeout(LISTING_TIME, listing).await.ok().and_then(Result::ok);
-        let absent = absent.into_iter().flat_map(|answer| answer.value.balancers);
-        self.stopped = absent.filter(|it| it.stopped && it.keeps_copies).map(|it| it.id).collect();
-    }
-
     /// Waits while balancers may send new requests. Returns whether the drain must be repeated.
     async fn run(&mut self, entry: &CopyRegistration<'_, '_>) -> bool {
         let mut has_waited = false;
@@ -152,13 +131,14 @@ impl Wait<'_, '_, '_> {
     }
 
     async fn users(&mut self, client: &Client, entry: &CopyRegistration<'_, '_>) -> Result<Users, Error> {
+        let PassedOver { lost, stopped } = &self.passed_over;
         let mut absent = match Box::pin(call(client, ListAbsentBalancersRequest::default())).await {
             Err(error) if error.code() == Code::Unimplemented => Vec::new(),
             // The drain holds, and a fault of the registry must not keep every copy.
-            Err(_) if self.is_confirmed && self.kept.is_none() => Vec::new(),
+            Err(_) if self.is_confirmed && self.kept.is_none() && stopped.is_empty() => Vec::new(),
             answer => answer?.value.balancers,
         };
-        if self.stopped.iter().any(|id| absent.iter().all(|it| it.id != *id)) {
+        if stopped.iter().any(|name| !absent.iter().any(|it| it.stopped && it.name == *name)) {
             return Ok(Users::Returned);
         }
         let unaware: Vec<_> =
@@ -185,7 +165,7 @@ impl Wait<'_, '_, '_> {
         let mut connected = roster.value.iter().filter(|one| one.state == ParticipantState::Connected);
         Ok(match names {
             Some(lost) => Users::Some(lost.names),
-            None if connected.any(|one| self.passed_over.contains(&one.id)) => Users::Returned,
+            None if connected.any(|one| lost.contains(&one.id)) => Users::Returned,
             None => Users::None,
         })
     }
