@@ -29,10 +29,26 @@ impl Readiness {
     }
 }
 
-/// Whether an instance that is not ready for this reason may still pass its health check.
-fn passes_check(reason: &str) -> bool {
-    reason == UNCHECKED_REASON
-        || matches!(NotReady::parse(reason), NotReady::Ejected { .. } | NotReady::TagRejected { .. })
+/// Why a participant keeps an instance that is up out of rotation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cause {
+    /// It has yet to check the instance.
+    Unchecked,
+    /// It has ejected the instance or rejects its tags, whatever the health check says.
+    Excluded,
+    /// The instance fails its health check.
+    FailedCheck,
+}
+
+impl Cause {
+    /// Classifies the reason of an obstacle.
+    pub(super) fn of(reason: &str) -> Cause {
+        match NotReady::parse(reason) {
+            NotReady::Other(UNCHECKED_REASON) => Cause::Unchecked,
+            NotReady::Ejected { .. } | NotReady::TagRejected { .. } => Cause::Excluded,
+            NotReady::BadStatus { .. } | NotReady::Other(_) => Cause::FailedCheck,
+        }
+    }
 }
 
 impl Tracker {
@@ -52,8 +68,10 @@ impl Tracker {
             let selection =
                 report.selectors.as_ref().map(|all| all.select(spec.service.as_str(), &spec.version));
             match report.obstacle(&spec.id, ObstacleKind::NotReady) {
-                Some(why) if passes_check(why) => reason = reason.or(Some(why)),
-                Some(why) => (reason, fails_check) = (Some(why), true),
+                Some(why) if Cause::of(why) == Cause::FailedCheck => {
+                    (reason, fails_check) = (Some(why), true)
+                }
+                Some(why) => reason = reason.or(Some(why)),
                 // A caller does not report its health checks.
                 None => in_rotation |= entry.is_balancer() && selection != Some(Selection::None),
             }
