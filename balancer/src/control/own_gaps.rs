@@ -13,47 +13,45 @@ const CATALOG_LAG_MAX: Duration = Duration::from_secs(120);
 /// The time that the instances of that catalog have for their first health check.
 const FIRST_CHECK_TIME: Duration = Duration::from_secs(2);
 
-/// The gaps, by service and by the stream that they wait for.
+/// The gaps, by service.
 #[derive(Default)]
-pub struct OwnGaps(BTreeMap<(Arc<str>, Stream), Gap>);
-
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Stream {
-    Catalog,
-    Settings,
-}
+pub struct OwnGaps(BTreeMap<Arc<str>, Gap>);
 
 struct Gap {
-    /// The catalog revision that it waits for.
-    awaited: Option<u64>,
+    /// The catalog revision that it waits for, and the end of that wait.
+    awaited: Option<(u64, Instant)>,
+    /// It lasts at least until then.
     end: Instant,
 }
 
 impl OwnGaps {
-    /// Iterates over the service of each gap.
+    /// Iterates over the services that have a gap.
     pub fn services(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.0.keys().map(|(service, _)| service)
+        self.0.keys()
     }
 
     /// Begins a gap at a new catalog, in which the version on standby may be the only one left.
     pub fn await_settings(&mut self, service: &str, now: Instant) {
-        self.0.insert((service.into(), Stream::Settings), Gap { awaited: None, end: now + SETTINGS_LAG_MAX });
+        self.begin(service, now).end = now + SETTINGS_LAG_MAX;
     }
 
     /// Continues a hold that has ended at the catalog revision `awaited`, which has the copies that it was waiting for.
     pub fn await_catalog(&mut self, service: &str, awaited: u64, now: Instant) {
-        let gap = Gap { awaited: Some(awaited), end: now + CATALOG_LAG_MAX };
-        self.0.insert((service.into(), Stream::Catalog), gap);
+        self.begin(service, now).awaited = Some((awaited, now + CATALOG_LAG_MAX));
+    }
+
+    fn begin(&mut self, service: &str, now: Instant) -> &mut Gap {
+        self.0.entry(service.into()).or_insert(Gap { awaited: None, end: now })
     }
 
     /// Ends the gaps that are over, given the balancer's catalog `revision`. Returns whether there were any.
     pub fn review(&mut self, revision: u64, now: Instant) -> bool {
         let before = self.0.len();
         self.0.retain(|_, gap| {
-            if gap.awaited.take_if(|awaited| *awaited <= revision).is_some() {
-                gap.end = now + FIRST_CHECK_TIME;
+            if gap.awaited.take_if(|(awaited, _)| *awaited <= revision).is_some() {
+                gap.end = gap.end.max(now + FIRST_CHECK_TIME);
             }
-            now < gap.end
+            now < gap.end || gap.awaited.is_some_and(|(_, end)| now < end)
         });
         self.0.len() != before
     }
