@@ -43,6 +43,8 @@ pub struct Party(pub u8);
 
 impl Party {
     pub const OPERATOR: Party = Party(99);
+    /// The old process of a balancer that is upgraded in place. A fault can hit the connections of only one process.
+    pub const PREDECESSOR: Party = Party(98);
     /// The numbers of the hosts that run services.
     pub const HOSTS: Range<u8> = 101..104;
 

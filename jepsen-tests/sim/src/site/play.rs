@@ -107,9 +107,9 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     play_one_in(3, &mut world, &site, scenes::restart_after_start_without_registry(site.clone())).await;
     play_one_in(3, &mut world, &site, scenes::return_during_guarded_drain(site.clone())).await;
     play_one_in(2, &mut world, &site, scenes::return_with_late_catalog(site.clone())).await;
-    // Few sites have the two balancers of hosts that it needs.
-    play_scene(&mut world, scenes::rejoin_after_drain(site.clone())).await;
-    settle(&mut world, &site).await;
+    // Few sites have the balancers of hosts that these two need.
+    play_one_in(1, &mut world, &site, scenes::rejoin_after_drain(site.clone())).await;
+    play_one_in(1, &mut world, &site, scenes::upgrade_with_silent_successor(site.clone())).await;
     if site.one_in(6) && !world.has_failed() {
         scenes::rewind_during_trial(&world.cluster, &site).await;
     }

@@ -17,11 +17,11 @@ use futures_util::future::BoxFuture;
 use http::StatusCode;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
-use tokio_util::sync::CancellationToken;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::links::Party;
 use super::truth::{Condition, Listener, Order, Proxy, Service, Signals, Site};
-use super::{hangs, rules};
+use super::{hangs, operator, rules};
 
 /// The settings of `registryctl init` that affect picks.
 const SETTINGS: &str = "registryRoutes: true\nstrategy: adaptive\nkeepExpired: 1h\n";
@@ -64,13 +64,39 @@ fn configure(name: &str, registry: &str) -> Config {
     }
 }
 
-async fn serve(site: &Rc<Site>, proxy: &Rc<Proxy>, config: &Config, token: &str, signals: &Signals) {
-    let (gone, mut tasks, mut requests) = (CancellationToken::new(), JoinSet::new(), JoinSet::new());
-    let _end = gone.drop_guard_ref();
-    let client = site.links.attach(config.registry_client().token(token), proxy.party, &gone);
+/// Starts a balancer on the link of `party`. Its connections end when the guard is dropped.
+fn start(
+    site: &Site,
+    party: Party,
+    config: &Config,
+    token: &str,
+    tasks: &mut JoinSet<()>,
+) -> (Embedded, DropGuard) {
+    let gone = CancellationToken::new();
+    let client = site.links.attach(config.registry_client().token(token), party, &gone);
     let probes = Arc::new(SimProbes { listeners: site.listeners.clone(), idle: IdleConnections::new(0) });
-    let balancer =
-        Rc::new(Embedded::start(config, client, probes, &mut tasks).expect("the settings are valid"));
+    (Embedded::start(config, client, probes, tasks).expect("the settings are valid"), gone.drop_guard())
+}
+
+/// Runs a second process of `proxy`, which gets no requests. It serves during `serving`, and shuts down during `closing`.
+pub async fn run_predecessor(
+    site: &Site,
+    proxy: &Proxy,
+    serving: impl Future<Output = ()>,
+    closing: impl Future<Output = ()>,
+) {
+    let token = operator::create_token(site, "predecessor", "balance").await;
+    let config = configure(&format!("lb-{}", proxy.party.0), &site.links.endpoints().join(","));
+    let mut tasks = JoinSet::new();
+    let (balancer, _end) = start(site, Party::PREDECESSOR, &config, &token, &mut tasks);
+    serving.await;
+    balancer.shut_down(closing).await;
+}
+
+async fn serve(site: &Rc<Site>, proxy: &Rc<Proxy>, config: &Config, token: &str, signals: &Signals) {
+    let (mut tasks, mut requests) = (JoinSet::new(), JoinSet::new());
+    let (balancer, _end) = start(site, proxy.party, config, token, &mut tasks);
+    let balancer = Rc::new(balancer);
     proxy.process.replace(Some((balancer.clone(), signals.clone())));
     while signals.stop.run_until_cancelled(sleep(site.millis(1..300))).await.is_some() {
         while requests.try_join_next().is_some() {}

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::links::LinkFault;
 use super::truth::{Order, RECONNECT_TIME, Release, Replica, Service, Site};
-use super::{operator, rules};
+use super::{operator, proxy, rules};
 use crate::cluster::Cluster;
 
 /// Within this time a lease expires, and a request that a balancer holds for lack of an instance fails.
@@ -200,6 +200,30 @@ pub async fn rejoin_after_drain(site: Rc<Site>) {
         }
     };
     balancer.faults.during(absence).await;
+    site.links.set_fault(balancer.party, None);
+    await_release(&site, service).await;
+}
+
+/// Upgrades a host's balancer in place. The new process falls silent before it takes over, and the old one confirms a deploy.
+pub async fn upgrade_with_silent_successor(site: Rc<Site>) {
+    let balancer = site.proxies.iter().find(|proxy| proxy.is_of_host);
+    let (Some(service), Some(balancer)) = (overlapping_service(&site), balancer) else { return };
+    site.note(balancer.party, "it is upgraded in place, and only the old process reaches the registry");
+    site.count("silent successors");
+    let takeover = async {
+        until(|| rules::recorded_phases(&site, balancer).len() == 2).await;
+        balancer.process.borrow().iter().for_each(|(_, signals)| signals.kill.cancel());
+        until(|| balancer.serving().is_none()).await;
+        while !until(|| balancer.serving().is_some()).await {}
+        sleep(Duration::from_secs(2)).await;
+        site.links.set_fault(balancer.party, Some(LinkFault::Cut));
+        sleep(site.millis(0..20_000)).await;
+    };
+    let deploy = async {
+        begin_release(service, false);
+        operator::ctl(&site, &format!("deploy {} good875 --hold 2s --standby 0s", service.name)).await;
+    };
+    balancer.faults.during(Box::pin(proxy::run_predecessor(&site, balancer, takeover, deploy))).await;
     site.links.set_fault(balancer.party, None);
     await_release(&site, service).await;
 }

@@ -20,6 +20,9 @@ use super::{Entry, REMOVE_AFTER, State, Tracker, UNREACHABLE_AFTER};
 
 /// A client that balances for one service is removed after this much silence. No copy is kept for it.
 const REMOVE_CLIENT_AFTER: Duration = Duration::from_mins(1);
+/// The new process of an upgrade in place has failed if the old one still serves this long after the new one has joined. It is
+/// twice the default of the balancer's `upgradeTimeout`.
+const TAKEOVER_MAX: Duration = Duration::from_mins(1);
 /// Above this roster size, lost participants are removed early, so that a crash loop cannot fill the roster.
 pub(super) const CROWDED: usize = PARTICIPANTS_MAX / 8 * 7;
 
@@ -143,12 +146,16 @@ impl Tracker {
 }
 
 impl Entry {
-    /// Returns whether this process takes over from `silent`. A host has one balancer. Elsewhere, two processes that have
+    /// Returns whether this process serves instead of `silent`. A host has one balancer. Elsewhere, two processes that have
     /// served side by side are two balancers, which may share a name, an address behind NAT and a copied state directory.
     fn replaces(&self, silent: &Entry, shares_directory: bool) -> bool {
-        let is_later = self.participant.version > silent.participant.version
-            && silent.heard <= self.joined + UNREACHABLE_AFTER;
-        (shares_directory || self.participant.has_place_of(&silent.participant))
-            && (self.participant.is_of_host() || is_later)
+        let is_later = self.participant.version > silent.participant.version;
+        let outlasts = match self.participant.is_of_host() {
+            true => is_later || self.heard > silent.joined + TAKEOVER_MAX,
+            false => is_later && silent.heard <= self.joined + UNREACHABLE_AFTER,
+        };
+        outlasts
+            && !self.is_closing()
+            && (shares_directory || self.participant.has_place_of(&silent.participant))
     }
 }

@@ -74,6 +74,23 @@ fn new_process_replaces_a_silent_one_at_its_place() {
 }
 
 #[test]
+fn old_process_replaces_its_silent_successor_only_after_a_failed_upgrade() {
+    for (has_taken_over, expected) in [(true, "new Lost, old Closing"), (false, "old Serving")] {
+        let mut leader = Leader::with_places();
+        leader.start("old", Place::Host);
+        leader.start("new", Place::Host);
+        leader.run(30, &["old"]);
+        assert_eq!(leader.roster(), "new Lost, old Serving");
+        if has_taken_over {
+            leader.close("old");
+            leader.run(1, &[]);
+        }
+        leader.run(40, &["old"]);
+        assert_eq!(leader.roster(), expected);
+    }
+}
+
+#[test]
 fn balancer_that_was_closing_is_never_lost() {
     for (place, expected) in [(machine("a"), ""), (Place::Host, "lb-1 Stopped")] {
         let mut leader = Leader::with_places();
