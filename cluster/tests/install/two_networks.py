@@ -206,9 +206,11 @@ def firewall_drops_the_checks(networks: Networks) -> None:
 def doctor_names_a_fault(networks: Networks) -> None:
     standby = networks.standby()
     number = standby.address.split(".")[-1]
+    # A refresh would repair the fault. Starting the unit waits for one that is running.
+    standby.run("systemctl stop flux-refresh.timer; systemctl start flux-refresh")
     # Without its source address keepalived is in FAULT, although the host still reaches the others.
     standby.run(f"ip address delete 198.18.0.{number}/24 dev eth1; ip address add 198.18.0.5{number}/24 dev eth1")
-    standby.run("systemctl stop flux-refresh.timer; systemctl restart flux-float")
+    standby.run("systemctl restart flux-float")
     await_finding(networks.first, f"{standby.name} cannot take the floating address {ADDRESS}: keepalived is in the state FAULT")
     standby.run(f"ip address flush dev eth1; ip address add 198.18.0.{number}/24 dev eth1; systemctl start flux-refresh.timer")
 
