@@ -59,6 +59,9 @@ const SESSION: &str = "LBSESSION";
 /// The upgrade protocol that routes allow by default.
 const UPGRADE: &str = "websocket";
 
+/// The default of `reconnectAfter`.
+pub const RECONNECT_AFTER: Duration = Duration::from_secs(10);
+
 /// What a target asks of an instance besides its service.
 type VersionAndTag<'a> = (Option<&'a str>, Option<&'a str>);
 
@@ -90,17 +93,9 @@ pub struct Routes {
     policies: Arc<[Arc<Policy>]>,
     /// `keepExpired`. It is here because a reload changes it.
     keep_expired: Duration,
-    stream_timeouts: StreamTimeouts,
-    entry: Entry,
-}
-
-/// When the streams of a draining endpoint end.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct StreamTimeouts {
     /// `reconnectAfter`.
-    pub reconnect_after: Option<Duration>,
-    /// `streamDrainTimeout`.
-    pub stream_drain: Option<Duration>,
+    reconnect_after: Duration,
+    entry: Entry,
 }
 
 /// How visitors find this balancer. It is part of [`Routes`] because a reload changes it.
@@ -341,7 +336,7 @@ impl Routes {
             schemes: &["http"],
             policies: Arc::default(),
             keep_expired: Duration::ZERO,
-            stream_timeouts: StreamTimeouts::default(),
+            reconnect_after: RECONNECT_AFTER,
             entry: Entry::default(),
         };
         (0..all.routes.len()).for_each(|index| all.link_services(index));
@@ -412,14 +407,14 @@ impl Routes {
         self.keep_expired
     }
 
-    /// Sets when the streams of a draining endpoint end.
-    pub fn with_stream_timeouts(self, stream_timeouts: StreamTimeouts) -> Routes {
-        Routes { stream_timeouts, ..self }
+    /// Sets how far into a drain the clients that reconnect are closed.
+    pub fn with_reconnect_after(self, reconnect_after: Duration) -> Routes {
+        Routes { reconnect_after, ..self }
     }
 
-    /// Returns when the streams of a draining endpoint end.
-    pub fn stream_timeouts(&self) -> StreamTimeouts {
-        self.stream_timeouts
+    /// Returns how far into a drain the clients that reconnect are closed.
+    pub fn reconnect_after(&self) -> Duration {
+        self.reconnect_after
     }
 
     /// Sets how visitors find this balancer.

@@ -86,9 +86,7 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
                 }
             }
             // This follows the relay, so that a query that has just arrived keeps its connection.
-            if ended.is_pending()
-                && let Some(drain) = &mut drain
-            {
+            if ended.is_pending() {
                 if let StreamKind::Tcp(activity) = &mut drain.kind {
                     activity.observe(relay.bytes(), relay.is_answered(), crate::clock::now());
                 }
@@ -101,7 +99,7 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
         })
         .await
     };
-    let is_cut = reason == Some(Reason::Drained) && drain.is_some_and(|drain| drain.record_end(&mut context));
+    let is_cut = reason == Some(Reason::Drained) && drain.record_end(&mut context);
     if !is_cut && !relay.is_broken() {
         socket.set_reset_on_close(false);
         upstream.set_reset_on_close(false);

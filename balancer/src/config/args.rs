@@ -109,7 +109,7 @@ pub struct Flags {
     #[arg(long, env = "BALANCER_KEEP_EXPIRED", value_name = "DURATION", value_parser = flux_input::duration::parse)]
     pub keep_expired: Option<std::time::Duration>,
 
-    /// Time into a drain after which WebSockets, event streams of a GET and quiet TCP connections are closed
+    /// Time into a drain after which WebSockets, event streams of a GET and quiet TCP connections are closed [default: 10s]
     #[arg(long, env = "BALANCER_RECONNECT_AFTER", value_name = "DURATION", value_parser = flux_input::duration::parse)]
     pub reconnect_after: Option<std::time::Duration>,
 

@@ -86,11 +86,8 @@ pub struct File {
     /// `30s`.
     pub upstream_idle_timeout: Option<GoDuration>,
     /// Time into a drain after which WebSockets, event streams of a GET and quiet TCP connections are closed. Other
-    /// streams then end at their service's [deadline](requests.md#the-deadline). Default: none.
+    /// streams end at their service's [deadline](requests.md#the-deadline). Default: `10s`.
     pub reconnect_after: Option<GoDuration>,
-    /// Time into a drain after which clients that reconnect are closed, and gRPC calls and busy TCP connections are cut.
-    /// Prefer `reconnectAfter`. Default: none.
-    pub stream_drain_timeout: Option<GoDuration>,
     /// Size of the start line and headers of a request or response, 1024 to 1048576. HTTP/2 counts 32 more bytes per
     /// header. A higher value also enlarges the buffer of each transfer in progress. Default: `65536`.
     pub max_header_bytes: Option<yaml::ByteSize>,
@@ -350,9 +347,20 @@ fn read(text: &str) -> Result<yaml::Document<File>, yaml::Problem> {
     })
 }
 
+/// Names the upgrade step if `text` has a key that only earlier releases know.
+fn removed_key(text: &str) -> Option<yaml::Problem> {
+    let root = yaml::parse(text).ok()??;
+    let yaml::Value::Map(entries) = &*root.value else { return None };
+    let entry = entries.iter().find(|entry| &*entry.key == "streamDrainTimeout")?;
+    let message = "streamDrainTimeout has been removed; replace it with reconnectAfter, which leaves gRPC calls and busy \
+                   TCP connections their service's --deadline";
+    Some(yaml::Problem::new(entry.at, message))
+}
+
 /// Parses `text`, the contents of the file `path`.
 pub fn parse(path: &str, text: &str) -> Result<File, Error> {
-    let document = read(text).map_err(|problem| Error::in_file(path, problem))?;
+    let document =
+        read(text).map_err(|problem| Error::in_file(path, removed_key(text).unwrap_or(problem)))?;
     let Some(file) = document.value else {
         let warning = format!("{path} has no settings, so requests go to all instances of all services");
         return Ok(File { warnings: vec![warning], ..File::default() });

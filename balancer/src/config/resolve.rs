@@ -57,10 +57,12 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         .with_protocols(protocols.collect())
         .with_forwarding(forwarding)
         .with_keep_expired(flags.keep_expired.or(file.keep_expired.map(|span| span.0)).unwrap_or_default())
-        .with_stream_timeouts(route::StreamTimeouts {
-            reconnect_after: flags.reconnect_after.or(file.reconnect_after.map(|span| span.0)),
-            stream_drain: file.stream_drain_timeout.map(|span| span.0),
-        })
+        .with_reconnect_after(
+            flags
+                .reconnect_after
+                .or(file.reconnect_after.map(|span| span.0))
+                .unwrap_or(route::RECONNECT_AFTER),
+        )
         .with_entry(route::Entry {
             has_readiness_url: file.readiness_url.unwrap_or_default(),
             floating_address: file.floating_address,

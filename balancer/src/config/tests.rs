@@ -81,7 +81,7 @@ fn errors_name_problem_and_position() {
     refused(
         "port: 8080\nbanana: 1\n",
         expect![[
-            r#"config.yaml:2:1: unknown key "banana"; expected one of port, strategy, serviceRegistryURL, serviceRegistryType, healthCheckInterval, backendHealthPath, healthCheckTimeout, host, listeners, acme, admin, metrics, name, workers, ioUring, stateDir, healthCheckRise, healthCheckFall, healthyStatuses, headerTimeout, keepAliveTimeout, connectTimeout, responseTimeout, bodyIdleTimeout, tunnelIdleTimeout, upstreamIdleTimeout, reconnectAfter, streamDrainTimeout, maxHeaderBytes, maxHeaders, maxConcurrentStreams, upgradeTimeout, drainGrace, maxConnections, accessLog, healthCheckType, hashOn, hashBalanceFactor, stickySecret, stickyWhileDraining, stickyDrainIdleTimeout, nameServers, zone, zoneHealthyMin, slowStart, keepExpired, readinessUrl, floatingAddress, outlierDetection, maxRequestsPerEndpoint, queue, tracing, trustedProxies, clientIpHeader, via, debugHeaders, serverTiming, protocols, routes, registryRoutes, tagRoutes, logFormat, adminTokenFile, registryToken, registryTokenFile, registryCaFile, registryCertFile, registryKeyFile, upstreamNetworks, upstreamTls, policies, maxBodyBytes, requestBuffering, compress, errorPages"#
+            r#"config.yaml:2:1: unknown key "banana"; expected one of port, strategy, serviceRegistryURL, serviceRegistryType, healthCheckInterval, backendHealthPath, healthCheckTimeout, host, listeners, acme, admin, metrics, name, workers, ioUring, stateDir, healthCheckRise, healthCheckFall, healthyStatuses, headerTimeout, keepAliveTimeout, connectTimeout, responseTimeout, bodyIdleTimeout, tunnelIdleTimeout, upstreamIdleTimeout, reconnectAfter, maxHeaderBytes, maxHeaders, maxConcurrentStreams, upgradeTimeout, drainGrace, maxConnections, accessLog, healthCheckType, hashOn, hashBalanceFactor, stickySecret, stickyWhileDraining, stickyDrainIdleTimeout, nameServers, zone, zoneHealthyMin, slowStart, keepExpired, readinessUrl, floatingAddress, outlierDetection, maxRequestsPerEndpoint, queue, tracing, trustedProxies, clientIpHeader, via, debugHeaders, serverTiming, protocols, routes, registryRoutes, tagRoutes, logFormat, adminTokenFile, registryToken, registryTokenFile, registryCaFile, registryCertFile, registryKeyFile, upstreamNetworks, upstreamTls, policies, maxBodyBytes, requestBuffering, compress, errorPages"#
         ]],
     );
     refused(
@@ -140,6 +140,12 @@ fn errors_name_problem_and_position() {
         "floatingAddress: 192.0.2.1\nlisteners: [{address: '127.0.0.1:1', proxyProtocol: true}]\n",
         expect![
             "listeners: 127.0.0.1:1: proxyProtocol cannot be combined with floatingAddress, whose checks use this listener; remove proxyProtocol, or first run `registryctl hosts float --remove`"
+        ],
+    );
+    refused(
+        "port: 1\nstreamDrainTimeout: 10s\n",
+        expect![
+            "config.yaml:2:1: streamDrainTimeout has been removed; replace it with reconnectAfter, which leaves gRPC calls and busy TCP connections their service's --deadline"
         ],
     );
     refused("healthyStatuses: [700]\n", expect!["healthyStatuses must be from 100 to 599, not 700"]);

@@ -88,7 +88,7 @@ pub struct Exchange<'a, D> {
     hang_check: Option<waiting::HangCheck>,
     /// The 5xx after which the request was repeated.
     first_error: Option<Box<LocalReply>>,
-    /// Present while a gRPC call that must end if its endpoint drains awaits its response head.
+    /// Present while a gRPC call awaits its response head.
     call_drain: Option<Box<StreamDrain>>,
 }
 
@@ -106,10 +106,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         Exchange {
             upload: Upload::new(context.mirror.is_some(), context.route().body_bytes_max),
             selector: UpstreamSelector::new(&context, &downstream.request().method),
-            call_drain: match downstream.is_grpc() {
-                true => StreamDrain::new(&context, StreamKind::PendingCall).map(Box::new),
-                false => None,
-            },
+            call_drain: downstream
+                .is_grpc()
+                .then(|| Box::new(StreamDrain::new(&context, StreamKind::PendingCall))),
             private_pool: None,
             hang_check: None,
             first_error: None,

@@ -12,7 +12,6 @@ use super::context::RequestContext;
 use super::message_boundary::{Format, MessageBoundary};
 use super::worker::DRAIN_REQUEST_TIMEOUT;
 use crate::net::deadline::Deadline;
-use crate::route::StreamTimeouts;
 use crate::telemetry::access::reason::Reason;
 use crate::{clock, grpc};
 
@@ -72,15 +71,6 @@ impl StreamKind {
             StreamKind::Answer | StreamKind::PendingCall | StreamKind::Call => false,
         }
     }
-
-    /// Returns for how long it may continue in a drain. Without either setting, there is no limit.
-    fn limit(self, timeouts: StreamTimeouts, deadline: Duration) -> Option<Duration> {
-        match timeouts.stream_drain {
-            Some(timeout) if self == StreamKind::Answer => Some(timeout.max(deadline)),
-            Some(timeout) => Some(timeout),
-            None => timeouts.reconnect_after.and(Some(deadline)),
-        }
-    }
 }
 
 /// The drain timer of one stream.
@@ -94,17 +84,9 @@ pub struct StreamDrain {
 }
 
 impl StreamDrain {
-    /// Returns `None` if streams may outlast a drain.
-    pub fn new(context: &RequestContext, kind: StreamKind) -> Option<StreamDrain> {
-        if context.local.table.routes.stream_timeouts() == StreamTimeouts::default() {
-            return None;
-        }
-        Some(StreamDrain {
-            kind,
-            timer: context.worker.deadlines.add(),
-            opened: clock::now(),
-            closing_since: None,
-        })
+    /// Creates the timer of a stream that opens now.
+    pub fn new(context: &RequestContext, kind: StreamKind) -> StreamDrain {
+        StreamDrain { kind, timer: context.worker.deadlines.add(), opened: clock::now(), closing_since: None }
     }
 
     /// Returns the current phase, and arranges for the task to be woken for the next one.
@@ -143,13 +125,12 @@ impl StreamDrain {
             return Ends::default();
         }
         let latest = context.worker.table.latest();
-        let timeouts = latest.table.routes.stream_timeouts();
+        let reconnect_after = latest.table.routes.reconnect_after();
         let deadline = match self.kind {
             StreamKind::PendingCall => endpoint.deadline().of_pending(context.limits().response_timeout),
             _ => endpoint.deadline().duration(),
         };
-        let at_limit = draining.zip(self.kind.limit(timeouts, deadline)).map(|(since, limit)| since + limit);
-        let Some(reconnect_after) = timeouts.reconnect_after else { return Ends { early: None, at_limit } };
+        let at_limit = draining.map(|since| since + deadline);
         let reconnect_at = earliest([draining.map(|since| since + reconnect_after), stopping]);
         let early = match self.kind {
             StreamKind::Reconnecting => reconnect_at,

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use http::Method;
 use nix::sys::signal::Signal;
-use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -68,8 +67,7 @@ impl System {
     }
 
     fn drain(&self, deadline: &str) {
-        let fields = json!({"status": "DRAINING", "metadata": {"flux-deadline": deadline}});
-        self.registry.register_as("s", &self.backend.url, &fields);
+        self.registry.drain("s", &self.backend.url, deadline);
     }
 
     /// Starts a unary gRPC call, which yields its status.
@@ -126,19 +124,6 @@ async fn only_clients_that_reconnect_end_before_the_deadline() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn streamed_answer_outlasts_the_stream_drain_timeout() {
-    let system = System::start("streamDrainTimeout: 0s").await;
-    let answer = tokio::spawn(client::post(system.lb.http, "/events", ""));
-    system.await_requests(1).await;
-    let call = system.call().await;
-    system.await_requests(2).await;
-    system.drain("1h");
-    assert_eq!(call.await.unwrap(), "14");
-    system.release.cancel();
-    assert_eq!(answer.await.unwrap().unwrap().text(), "ab");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn deadline_cuts_streams_visibly_and_counts_them() {
     let system = System::start("reconnectAfter: 1h").await;
     let answer = tokio::spawn(client::post(system.lb.http, "/events", ""));
@@ -158,7 +143,7 @@ async fn deadline_cuts_streams_visibly_and_counts_them() {
 #[tokio::test(flavor = "multi_thread")]
 async fn close_of_an_instance_that_gave_up_its_drain_does_not_complete_a_body() {
     for gives_up in [false, true] {
-        let system = System::start("streamDrainTimeout: 0s").await;
+        let system = System::start("reconnectAfter: 0s").await;
         let answer = tokio::spawn(client::get(system.lb.http, "/until-close"));
         let events = tokio::spawn(client::get(system.lb.http, "/events"));
         system.await_requests(2).await;
@@ -176,7 +161,7 @@ async fn close_of_an_instance_that_gave_up_its_drain_does_not_complete_a_body() 
 #[tokio::test(flavor = "multi_thread")]
 #[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn deploy_that_stops_first_does_not_wait_for_a_connection_that_has_long_been_quiet() {
-    let system = System::start("reconnectAfter: 10s").await;
+    let system = System::start("").await;
     let quiet = system.quiet_connection().await;
     tokio::time::sleep(Duration::from_secs(10)).await;
     let stalled = open(system.lb.listeners[1], "GET /events HTTP/1.1\r\n\r\n").await;

@@ -229,13 +229,13 @@ async fn distant_upload_stops_when_the_backend_does_not_read() {
 #[tokio::test(flavor = "multi_thread")]
 async fn draining_ends_a_grpc_web_stream() {
     let mut backends = Backends::start(Http1, 1, false).await;
-    let (registry, lb) = backends.balance(Http1, "streamDrainTimeout: 0s\n").await;
+    let (registry, lb) = backends.balance(Http1, "").await;
     let client = [OnlyHead("POST /\ncontent-type: application/grpc-web"), ReadHead, ReadToEnd];
     let backend = [Head("200\ncontent-type: application/grpc-web")];
     let url = format!("http://{}", backends.addresses[0]);
     let drain = async {
         eventually("the stream is open", async || lb.endpoint("b0", "in_flight").await == 1).await;
-        registry.put("b0", &url, "DRAINING");
+        registry.drain("b0", &url, "100ms");
     };
     let ((seen, _), ()) = tokio::join!(backends.exchange((Http1, lb.http), &client, &backend), drain);
     assert_eq!(seen[1..], ["aborted"]);

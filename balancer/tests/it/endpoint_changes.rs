@@ -62,7 +62,7 @@ async fn oldest_request_leaves_an_endpoint_that_is_down_at_its_response_timeout(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn streams_end_cleanly_after_their_endpoint_drains() {
-    let (registry, backends, lb) = system_with(1, "streamDrainTimeout: 100ms\n").await;
+    let (registry, backends, lb) = system_with(1, "reconnectAfter: 100ms\n").await;
     let stream = TcpStream::connect(lb.http).await.unwrap();
     let (mut socket, _) = tokio_tungstenite::client_async("ws://a/ws", stream).await.unwrap();
     socket.send(Message::text("x".repeat(70_000))).await.unwrap();
@@ -87,7 +87,7 @@ async fn streams_end_cleanly_after_their_endpoint_drains() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn grpc_calls_end_as_unavailable_between_two_messages() {
-    let (registry, backend, lb) = scripted::system("streamDrainTimeout: 0s\n", async |mut connection| {
+    let (registry, backend, lb) = scripted::system("", async |mut connection| {
         let Some(head) = connection.head().await else { return };
         if head.contains("/streaming") {
             connection
@@ -110,7 +110,7 @@ async fn grpc_calls_end_as_unavailable_between_two_messages() {
     };
     let (waiting, streaming) = (call("/waiting"), call("/streaming").await.unwrap());
     eventually("both calls are in flight", async || lb.endpoint("s", "in_flight").await == 2).await;
-    registry.put("s", &backend.url, "DRAINING");
+    registry.drain("s", &backend.url, "100ms");
     assert_eq!(timeout(TIMEOUT, waiting).await.unwrap().unwrap().headers()["grpc-status"], "14");
     let body = timeout(TIMEOUT, streaming.into_body().collect()).await.unwrap().unwrap();
     assert_eq!(body.trailers().unwrap()["grpc-status"], "14");

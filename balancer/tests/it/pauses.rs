@@ -358,8 +358,8 @@ async fn stop_is_on_disk_when_it_is_acknowledged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn stream_drain_timeout_ends_the_streams_that_a_pause_waits_for() {
-    let (registry, _backend, lb) = system("streamDrainTimeout: 100ms").await;
+async fn reconnect_after_ends_the_streams_that_a_pause_waits_for() {
+    let (registry, _backend, lb) = system("reconnectAfter: 100ms").await;
     let events = tokio::spawn(client::get(lb.http, "/sse"));
     eventually("the stream is open", async || lb.endpoint("b0", "in_flight").await == 1).await;
     set(&registry, "web", paused(1_000)).await;

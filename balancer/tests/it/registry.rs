@@ -74,6 +74,11 @@ impl Registry {
         self.catalog.put_json(instance(id, url, &json!({"status": status})), status != "UP");
     }
 
+    /// Drains the instance, whose open requests have `deadline` to finish.
+    pub fn drain(&self, id: &str, url: &str, deadline: &str) {
+        self.register_as(id, url, &json!({"status": "DRAINING", "metadata": {"flux-deadline": deadline}}));
+    }
+
     /// Like [`Registry::register`], with additional instance fields.
     pub fn register_as(&self, id: &str, url: &str, fields: &Value) {
         self.catalog.put_json(instance(id, url, fields), false);

@@ -164,7 +164,7 @@ async fn timeouts_lists_and_networks_apply() {
     let registry = Registry::start().await;
     let one = server(&registry, "one", &[]).await;
     registry.register_as("far", "http://127.0.0.2:1", &json!({"service": "far"}));
-    let settings = "streamDrainTimeout: 100ms
+    let settings = "reconnectAfter: 100ms
 upstreamNetworks: [127.0.0.1]
 policies: { local: { allow: 127.0.0.1 } }
 listeners:

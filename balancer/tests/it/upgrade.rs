@@ -395,7 +395,7 @@ async fn stopping_the_old_process_during_an_upgrade_stops_both() {
 async fn tcp_connection_and_request_stay_with_the_old_process_until_they_end() {
     let settings = "keepAliveTimeout: 100ms
 drainGrace: 1ms
-streamDrainTimeout: 0s
+reconnectAfter: 0s
 routes: [{ service: web }]
 listeners: [{ address: '127.0.0.1:0' }, { address: '127.0.0.1:0', tcp: { service: web } }]
 ";

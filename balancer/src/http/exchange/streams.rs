@@ -41,7 +41,8 @@ impl<D: Downstream> Exchange<'_, D> {
         if kind == StreamKind::Reconnecting && context.metrics.is_adaptive() && !context.opens_stream {
             context.worker.stream_paths.insert(context.route_index, self.downstream.request());
         }
-        if !is_buffered && let Some(drain) = StreamDrain::new(context, kind) {
+        if !is_buffered {
+            let drain = StreamDrain::new(context, kind);
             download.closer = Some(Box::new(BodyCloser::new(drain, self.downstream.is_grpc())));
         }
     }

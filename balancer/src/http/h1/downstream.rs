@@ -364,15 +364,14 @@ impl Downstream for H1Downstream<'_> {
         kind.count_visit(context);
         let mut drain = StreamDrain::new(context, kind);
         let mut phase = Phase::Open;
-        let is_enabled = drain.is_some();
         let mut poll_phase = |cx: &mut Context<'_>| {
-            phase = drain.as_mut().map_or(Phase::Open, |drain| drain.phase(cx, context));
+            phase = drain.phase(cx, context);
             phase
         };
-        let closer = is_enabled.then_some(Closer { is_websocket, phase: &mut poll_phase });
+        let closer = Some(Closer { is_websocket, phase: &mut poll_phase });
         let (sent, received) = tunnel::run(client_side, upstream_side, idle_timeout, body_idle, closer).await;
         context.set_body_bytes(sent, received);
-        if phase != Phase::Open && drain.is_some_and(|drain| drain.record_end(context)) {
+        if phase != Phase::Open && drain.record_end(context) {
             self.must_linger = false;
             return Outcome::Truncated;
         }

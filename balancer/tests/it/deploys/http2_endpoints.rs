@@ -78,7 +78,7 @@ async fn server_errors_in_trailers_are_counted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_a_drain_ends_is_reported() {
-    let system = System::start_with("streamDrainTimeout: 100ms", &json!({"protocol": "h2c"}), serve).await;
+    let system = System::start_with("", &json!({"protocol": "h2c", "flux-deadline": "100ms"}), serve).await;
     system.enter("FINISHING", 100, true).await;
     let mut client = http2::connect::<Full<Bytes>>(system.lb.http).await;
     let request = Request::post("http://a/hang").header("content-type", "application/grpc");

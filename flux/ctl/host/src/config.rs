@@ -4,7 +4,6 @@ pub(crate) mod differences;
 pub(crate) mod files;
 pub(crate) mod invitation;
 pub(crate) mod lines;
-pub(crate) mod new_settings;
 pub(crate) mod record;
 pub(crate) mod service_files;
 pub(crate) mod shared;

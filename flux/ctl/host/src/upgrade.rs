@@ -20,7 +20,6 @@ use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::backup;
-use super::config::new_settings;
 use super::config::record::{NODE, Record, is_name};
 use super::servers::running::State;
 use super::servers::turn::{self, Obstacle, Turns, wait};
@@ -50,9 +49,6 @@ pub struct Upgrade {
     /// new program has refused to take it over.
     #[arg(long)]
     force: bool,
-    /// Add the settings that `init`, `join` and `install` now write. Otherwise the command only names them.
-    #[arg(long)]
-    add_settings: bool,
     #[command(flatten)]
     _on: crate::remote::On,
     /// With --on, first install this Debian package of flux on each host.
@@ -107,10 +103,6 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     let units = units?;
     let result = Box::pin(backup::enable(session, layout, &mut changes)).await;
     let result = result.and_then(|()| metrics::enable(session, layout, &mut changes, &record));
-    let result =
-        result.and_then(|()| new_settings::offer(session, layout, &mut changes, &record, flags.add_settings));
-    let result =
-        result.and_then(|()| upkeep::offer_hang_default(session, layout, &mut changes, flags.add_settings));
     changes.end(session, result).await?;
     for (message, remedy) in libraries::outdated_units(layout).await {
         session.log(&format!("warning: {message}; {remedy}"));

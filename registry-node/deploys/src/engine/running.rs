@@ -282,8 +282,7 @@ impl RunningDeploy {
                 if self.cut > 0 {
                     let calls = if self.cut == 1 { "call" } else { "calls" };
                     rows.latest().note(format!(
-                        "the balancers cut {} {calls} in flight; to avoid that, raise --deadline of `run` or `install`, \
-                         and replace any streamDrainTimeout with reconnectAfter",
+                        "the balancers cut {} {calls} in flight; to avoid that, raise --deadline of `run` or `install`",
                         self.cut
                     ));
                 }

@@ -19,3 +19,11 @@ pub(crate) fn with_line(text: &str, key: &str, value: &str, adds: bool) -> Optio
     let end = if lines[at].ends_with("\r\n") { "\r\n" } else { "\n" };
     Some(format!("{}{key}{value}{end}{}", lines[..at].concat(), lines[at + 1..].concat()))
 }
+
+/// Adds a top-level `line` to `balancer.yaml`. It goes before the end of the file, where users append their routes.
+pub(crate) fn with_balancer_key(text: &str, line: &str) -> String {
+    match text.split_once("\nadmin:") {
+        Some((before, after)) => format!("{before}\n{line}\nadmin:{after}"),
+        None => format!("{line}\n{text}"),
+    }
+}

@@ -11,8 +11,8 @@ use super::guard::{self, rules};
 use super::settings::{self, DIRECTORY, HEADER, Settings};
 use super::{interfaces, release_0_1_4, takeover};
 use crate::config::differences::parse;
+use crate::config::lines;
 use crate::config::record::Record;
-use crate::config::{lines, new_settings};
 use crate::system::changes::Changes;
 use crate::system::units;
 
@@ -138,12 +138,11 @@ pub(super) async fn set_balancer_keys(
     let mut text: String =
         old.split_inclusive('\n').filter(|line| !line.starts_with(ADDRESS_KEY.trim_end())).collect();
     if let Some(address) = address {
-        text = match lines::with_line(&text, "readinessUrl: ", "true", false) {
-            Some(edited) => edited,
-            None if parse(&text)["readinessUrl"] == true => text,
-            None => new_settings::with_line(&text, "readinessUrl: true"),
-        };
-        text = new_settings::with_line(&text, &format!("{ADDRESS_KEY}\"{address}\""));
+        if parse(&text)["readinessUrl"] != true {
+            text = lines::with_line(&text, "readinessUrl: ", "true", false)
+                .unwrap_or_else(|| lines::with_balancer_key(&text, "readinessUrl: true"));
+        }
+        text = lines::with_balancer_key(&text, &format!("{ADDRESS_KEY}\"{address}\""));
     }
     if parse(&text) == parse(&old) {
         return Ok(());

@@ -3,13 +3,13 @@
 use flux_client::{Code, Status};
 use flux_session::host::layout::{self, Layout, failed};
 use flux_session::{CliError, Session};
-use flux_supervisor::{ADDRESS_VARIABLE, REPLACE_HUNG_VARIABLE, is_own, local_host};
+use flux_supervisor::{ADDRESS_VARIABLE, is_own, local_host};
 
 use super::hold::Notice;
 use super::{Service, recorded_address, substitutes};
 use crate::config::lines;
 use crate::config::record::Record;
-use crate::config::service_files::{installed, with_hang_default};
+use crate::config::service_files::installed;
 use crate::system::changes::Changes;
 use crate::system::units;
 
@@ -28,40 +28,6 @@ pub(crate) async fn convert(
             session.log(&format!(
                 "{name} now keeps the data in {} when its containers are replaced; that implies --stop-first",
                 paths.join(" and ")
-            ));
-        }
-    }
-    Ok(())
-}
-
-/// Names the services that lack the setting with which `install` now replaces hung copies, and with `adds` writes it.
-pub(crate) fn offer_hang_default(
-    session: &Session<'_>,
-    layout: &Layout,
-    changes: &mut Changes<'_>,
-    adds: bool,
-) -> Result<(), CliError> {
-    for name in installed(layout)? {
-        let service = Service::new(layout, &name)?;
-        let text = layout.read(&service.env)?.unwrap_or_default();
-        if text.contains(REPLACE_HUNG_VARIABLE)
-            || !service.flags().is_some_and(|run| run.takes_hang_default())
-        {
-            continue;
-        }
-        if adds {
-            changes.edit(&service.env, &with_hang_default(&text))?;
-            // The next `install` must reload the unit, although it finds the file as it would write it.
-            if !layout.has(&service.marker) {
-                changes.write(&service.marker, "reload", 0o600, None)?;
-            }
-            session.log(&format!(
-                "hung copies of {name} are replaced after the next `systemctl reload {}`",
-                service.unit
-            ));
-        } else {
-            session.log(&format!(
-                "new services replace their hung copies; `registryctl upgrade --add-settings` turns that on for {name}"
             ));
         }
     }

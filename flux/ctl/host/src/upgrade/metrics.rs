@@ -6,7 +6,7 @@ use flux_session::{CliError, Session};
 
 use crate::config::differences::parse;
 use crate::config::files::scalar;
-use crate::config::new_settings::{lacks, with_line};
+use crate::config::lines::with_balancer_key;
 use crate::config::record::Record;
 use crate::system::changes::Changes;
 
@@ -18,12 +18,14 @@ pub(super) fn enable(
     record: &Record,
 ) -> Result<(), CliError> {
     let Some(text) = layout.read(BALANCER_CONFIG)?.filter(|_| record.has_balancer()) else { return Ok(()) };
-    if !lacks(&text, "metrics") {
+    let is_declined =
+        |line: &str| line.strip_prefix('#').is_some_and(|rest| rest.trim().starts_with("metrics:"));
+    if parse(&text).get("metrics").is_some() || text.lines().any(is_declined) {
         return Ok(());
     }
     let address = record.at(METRICS_PORT).to_string();
     let line = format!("metrics: {}", scalar(&address));
-    let edited = with_line(&text, &line);
+    let edited = with_balancer_key(&text, &line);
     if parse(&edited)["metrics"] == address {
         changes.edit(BALANCER_CONFIG, &edited)?;
         session.log(&format!(
