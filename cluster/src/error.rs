@@ -2,6 +2,8 @@
 
 use std::{io, net::Ipv4Addr, path::PathBuf, time::Duration};
 
+use flux_input::shell;
+
 use crate::plan;
 
 /// The failure of a cluster operation. Most messages include a remedy.
@@ -94,7 +96,7 @@ pub enum Error {
     /// The cluster's owner has died, so a new process would exit immediately.
     #[error(
         "the program that started the cluster in {} has exited, and so have its processes; restart the cluster with `up --dir {}`",
-        dir.display(), dir.display()
+        dir.display(), shell::word(&dir.to_string_lossy())
     )]
     OwnerGone {
         /// The cluster's directory.

@@ -1,5 +1,7 @@
 //! The name by which the user started this program, and the search for other installed programs.
 
+use flux_input::shell;
+
 use std::{
     env,
     ffi::{OsStr, OsString},
@@ -18,7 +20,7 @@ pub(crate) fn command() -> String {
     if is_run_by_cargo() {
         return "cargo cluster".into();
     }
-    env::args_os().next().map_or_else(|| "cluster".into(), |program| shell_word(&program.to_string_lossy()))
+    env::args_os().next().map_or_else(|| "cluster".into(), |program| shell::word(&program.to_string_lossy()))
 }
 
 /// Returns the absolute path of the executable `name` in the directories of `PATH`.
@@ -28,15 +30,6 @@ pub fn find(name: &str) -> Option<PathBuf> {
     };
     let found = env::split_paths(&env::var_os("PATH")?).map(|dir| dir.join(name)).find(is_executable);
     std::path::absolute(found?).ok()
-}
-
-/// Quotes `text` for a POSIX shell, if it needs quoting.
-pub(crate) fn shell_word(text: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/._-+:,@=".contains(c);
-    if !text.is_empty() && text.chars().all(is_plain) {
-        return text.to_owned();
-    }
-    format!("'{}'", text.replace('\'', r"'\''"))
 }
 
 /// Returns a command that runs `program`, by default `cargo`, without the variables of an enclosing `cargo run`.

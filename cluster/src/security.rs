@@ -17,12 +17,12 @@ use std::{
 
 use flux::ErrorKind;
 use flux_input::output::Replacement;
+use flux_input::shell;
 use flux_tls::issue::{Authority, CA_LIFETIME, IssueError, Overwrite, Request};
 use hyper::Uri;
 
 use crate::{
-    Error, Kind, ProcessSpec, access::Access, error::at, files::create_private_dir, program::shell_word,
-    spec::node_urls,
+    Error, Kind, ProcessSpec, access::Access, error::at, files::create_private_dir, spec::node_urls,
 };
 
 /// The names of tokens. Each is stored in `NAME.token`.
@@ -112,7 +112,7 @@ impl Security {
             (CA_FILE_ENV, text(&self.ca_file())),
             (TOKEN_FILE_ENV, text(&self.token_file(ROOT))),
         ];
-        let exports = variables.map(|(name, value)| format!("export {name}={}", shell_word(&value)));
+        let exports = variables.map(|(name, value)| format!("export {name}={}", shell::word(&value)));
         let script = format!("unset REGISTRY_TOKEN\n{}", exports.join("\n"));
         write_private(&self.env_file(), &script).map_err(at(self.env_file()))
     }

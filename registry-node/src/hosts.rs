@@ -2,6 +2,7 @@
 
 use std::{io::ErrorKind, path::Path, time::Duration};
 
+use flux_input::command;
 use flux_input::file::{self, Streams};
 use proto::registry::v1::HostSeed;
 use registry_core::registry::{Gate, HostFiles};
@@ -42,9 +43,10 @@ pub fn is_host(security: &SecurityArgs) -> bool {
 /// Follows an error whose own remedy is for a node that was set up by hand.
 pub fn replacement_steps(name: &str) -> String {
     format!(
-        "on a host from `registryctl init` or `join`, do this instead: run `registryctl hosts remove {name}` and \
-         `registryctl invite` on another node, and then `registryctl join` here. If no other node has the data, see \
-         `registryctl recover --help` and `registryctl init --restore`"
+        "on a host from `registryctl init` or `join`, do this instead: run `{remove}` and `registryctl invite` on another \
+         node, and then `registryctl join` here. If no other node has the data, see `registryctl recover --help` and \
+         `registryctl init --restore`",
+        remove = command!("registryctl hosts remove {}", name),
     )
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use flux_input::command;
 use flux_tls::{
     KeyFiles,
     issue::{Renewal, Renewed, TUNNEL_NAMES},
@@ -46,9 +47,9 @@ pub fn at_start(args: &Args) -> Option<String> {
         }
         Err(error) => Some(format!(
             ". This node cannot renew its certificate ({error}). If the clock is right, copy that file from another node, \
-             or rejoin: run `registryctl hosts remove {}` and `registryctl invite` on another host, and then \
-             `registryctl join INVITATION` on this one",
-            args.name.as_deref().unwrap_or("NAME")
+             or rejoin: run `{remove}` and `registryctl invite` on another host, and then `registryctl join INVITATION` on \
+             this one",
+            remove = command!("registryctl hosts remove {}", args.name.as_deref().unwrap_or("NAME")),
         )),
     }
 }

@@ -79,3 +79,24 @@ export const compareNames = (a, b) => COLLATOR.compare(a, b) || Number(a > b) - 
 
 /** @param {{ id: string, name?: string }} member */
 export const nodeName = ({ id, name }) => name || `node ${id}`;
+
+/**
+ * Quotes a name for a shell, as `flux_input::shell::word` does.
+ * @param {string} name
+ */
+export function shellWord(name) {
+  if (/^(?!=)[\w/.+:,@=%-]+$/.test(name)) return name;
+  /** @param {string} character */
+  const escape = (character) => {
+    if ("'\\".includes(character)) return `'\\${character}'`;
+    const bytes = Array.from(new TextEncoder().encode(character), (byte) => `\\${byte.toString(8).padStart(3, "0")}`);
+    return `'"$(printf '${bytes.join("")}')"'`;
+  };
+  return `'${name.replace(/['\\\p{Cc}\p{Bidi_Control}\u2028\u2029]/gu, escape)}'`;
+}
+
+/**
+ * Quotes the last operand of a command, which must not be taken for a flag.
+ * @param {string} name
+ */
+export const lastOperand = (name) => `${name.startsWith("-") ? "-- " : ""}${shellWord(name)}`;

@@ -8,6 +8,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result};
+use flux_input::shell;
 
 use super::{Up, welcome::welcome};
 use crate::{
@@ -54,7 +55,7 @@ pub(super) async fn up(up: Up, dir: Option<PathBuf>) -> Result<()> {
         }
     }
     if let Err(error) = recent.push(cluster.dir()) {
-        let dir = cluster.dir().display();
+        let dir = shell::word(&cluster.dir().to_string_lossy());
         note(&format!(
             "warning: cannot record the cluster as the most recent one ({error}); select it with --dir {dir}"
         ));

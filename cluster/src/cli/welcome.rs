@@ -1,14 +1,11 @@
 //! The summary that `up` prints once the cluster is ready: its processes, links, and commands to try.
 
 use anyhow::Result;
+use flux_input::command;
+use flux_input::shell;
 
 use super::table;
-use crate::{
-    Cluster, Role,
-    adapters::Addresses,
-    program::{self, shell_word},
-    security::ROOT,
-};
+use crate::{Cluster, Role, adapters::Addresses, program, security::ROOT};
 
 /// Returns the summary. With `name_dir`, the commands select the cluster with `--dir`.
 pub(super) async fn welcome(cluster: &Cluster, name_dir: bool, detached: bool) -> Result<String> {
@@ -16,7 +13,7 @@ pub(super) async fn welcome(cluster: &Cluster, name_dir: bool, detached: bool) -
     let specs = cluster.specs()?;
     let is_secure = security.covers(&specs);
     let command = match name_dir {
-        true => format!("{program} --dir {}", shell_word(&cluster.dir().to_string_lossy())),
+        true => format!("{program} --dir {}", shell::word(&cluster.dir().to_string_lossy())),
         false => program.clone(),
     };
     let mut lines = vec![String::new(), table::status(&status) + &table::adapters(&specs)];
@@ -26,7 +23,7 @@ pub(super) async fn welcome(cluster: &Cluster, name_dir: bool, detached: bool) -
     }
     match status.nodes.first() {
         Some(node) if is_secure => {
-            let env = shell_word(&security.env_file().to_string_lossy());
+            let env = shell::word(&security.env_file().to_string_lossy());
             hint(format!(". {env}"), "set the endpoints, the CA and the root token in this shell");
             hint(format!("{program} registryctl instances"), "list the registered instances");
             let credentials =
@@ -41,10 +38,13 @@ pub(super) async fn welcome(cluster: &Cluster, name_dir: bool, detached: bool) -
         specs.iter().find_map(Addresses::of).filter(|_| !is_secure)
     {
         let service = status.backends.first().map_or("hello", |backend| &backend.service);
-        hint(format!("curl {consul}/v1/health/service/{service}"), "the same through Consul's API");
+        hint(command!("curl {}/v1/health/service/{}", consul, service), "the same through Consul's API");
         hint(format!("curl {eureka}/eureka/apps"), "through Eureka's API");
         let server = dns.replace(':', " -p ");
-        hint(format!("dig @{server} {service}.service.consul SRV"), "through DNS");
+        hint(
+            format!("dig @{server} {} SRV", shell::word(&format!("{service}.service.consul"))),
+            "through DNS",
+        );
     }
     if let Some(url) = specs.iter().find_map(crate::internal_listeners::url) {
         hint(format!("export FLUX_INTERNAL_URL={url}"), "the internal listener, for `run --uses`");

@@ -14,6 +14,7 @@ use axum::Router;
 use axum::extract::Request;
 use axum::middleware::{self, Next};
 use axum::response::IntoResponse;
+use flux_input::command;
 use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
 use http::{StatusCode, header::USER_AGENT};
 use tokio::net::TcpListener;
@@ -235,13 +236,13 @@ impl fmt::Debug for Serve {
 fn warn_of_dropped_settings(instance: &Instance) {
     let Instance { health_path, weight, zone, version, tags, metadata, .. } = instance;
     let mut flags = Vec::from_iter(metadata.iter().map(|(key, value)| match key.as_str() {
-        DEADLINE_KEY => format!("--deadline {}", value.replace(' ', "")),
-        _ => format!("--meta {key}={value}"),
+        DEADLINE_KEY => command!("--deadline {}", value.replace(' ', "")),
+        _ => command!("--meta {}={}", key, value),
     }));
-    flags.extend(tags.iter().map(|tag| format!("--tag {tag}")));
+    flags.extend(tags.iter().map(|tag| command!("--tag {}", tag)));
     flags.extend((*weight != WEIGHT_DEFAULT).then(|| format!("--weight {weight}")));
-    for (flag, value) in [("--health-path", health_path), ("--zone", zone), ("--version", version)] {
-        flags.extend((!value.is_empty()).then(|| format!("{flag} {value}")));
+    for (flag, value) in [("health-path", health_path), ("zone", zone), ("version", version)] {
+        flags.extend((!value.is_empty()).then(|| command!("--{} {}", flag, value)));
     }
     if !flags.is_empty() {
         warn!(

@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use flux_input::command;
 use flux_records::calls::{CallSettings, CallsChange, RESPONSE_TIMEOUT_MS_MAX, TCP_PORTS_MAX};
 
 use super::{
@@ -261,7 +262,8 @@ impl SettingsTable {
             self.iter().find(|(other, of)| *other != service && of.calls.tcp_port == port)
         {
             Some(format!(
-                "the TCP port {port} belongs to {owner}: choose another, or free it with `service set {owner} --tcp-port none`"
+                "the TCP port {port} belongs to {owner}: choose another, or free it with `{set}`",
+                set = command!("service set {} --tcp-port none", owner),
             ))
         } else {
             others

@@ -22,6 +22,7 @@ use std::{
     process::ExitCode,
 };
 
+use flux_input::shell;
 use flux_records::history::DataSource;
 use registry_catalog::lineage::REVISION_GAP;
 use registry_core::consensus::{Address, EntryId, Identity, NewCluster, StoreReport, force_new_cluster};
@@ -112,7 +113,7 @@ pub(super) fn command(args: &RecoverArgs) -> ExitCode {
             println!(
                 "Start the node: registry-node --id {id} --dir {} ... (with its previous addresses)\n\
                  Then add nodes with empty directories: registry-node --id NEW --dir NEW_DIR --join HOST:PEER_PORT",
-                dir.display()
+                shell::word(&dir.to_string_lossy())
             );
             ExitCode::SUCCESS
         }

@@ -43,3 +43,29 @@ async fn pause_is_confirmed_only_by_idle_balancers_that_understand_it() {
     run("service resume web").await.expect(0, "");
     assert!(run("-o json service get web").await.json()["pause"].is_null());
 }
+
+#[tokio::test]
+async fn pasted_remedy_resumes_a_service_of_any_name() {
+    let cluster = Cluster::start(1, &[]).await;
+    let run = async |words: &[&str]| ctl(&cluster.nodes[0].rest, words).await;
+    for name in ["web;echo injected", "$(echo a) `echo b`", "it's\\", "--wait", "a\u{202e}b"] {
+        run(&["register", "--id", "a", "--url", "http://127.0.0.1:1", "--ttl", "5m", "--", name])
+            .await
+            .expect(0, "");
+        let paused = run(&["service", "pause", "--", name]).await;
+        let report = run(&["doctor"]).await.out;
+        assert!(!(paused.out + &paused.err + &report).contains('\u{202e}'), "{report}");
+        let remedy =
+            report.split('`').find(|part| part.starts_with("registryctl service resume")).expect(&report);
+
+        let script = format!("registryctl() {{ printf '%s\\n' \"$@\"; }}; {remedy}");
+        let output = std::process::Command::new("sh").args(["-c", &script]).output().expect("a shell");
+        let words = String::from_utf8(output.stdout).expect("text");
+        run(&Vec::from_iter(words.lines())).await.expect(0, "");
+        assert!(
+            run(&["-o", "json", "service", "get", "--", name]).await.json()["pause"].is_null(),
+            "{remedy}"
+        );
+        run(&["deregister", "a"]).await.expect(0, "");
+    }
+}

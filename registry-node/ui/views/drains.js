@@ -5,6 +5,7 @@
 import { pollHosts } from "../data/hosts.js";
 import { addressOf, isDrainedWithHost, pollPauses } from "../data/pauses.js";
 import { h } from "../dom.js";
+import { lastOperand } from "../format.js";
 import { clock, code, joined, note, pill, text } from "./parts.js";
 
 /**
@@ -31,6 +32,6 @@ export function drainBanner(instance) {
   const { name, drain } = hostAt(addressOf(instance));
   return h("p", { key: "drain", class: "banner drain" },
     h("b", {}, "This instance is in maintenance because its host ", name && [text(name), " "], "is drained. "),
-    "To end the drain, run ", code(`registryctl hosts resume ${name ?? "NAME"}`), ".",
+    "To end the drain, run ", code(`registryctl hosts resume ${lastOperand(name ?? "NAME")}`), ".",
     drain && note("Drained ", origin(drain)));
 }

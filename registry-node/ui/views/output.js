@@ -6,7 +6,7 @@ import { allows } from "../data/grants.js";
 import { LINES_MAX, pollOutput } from "../data/output.js";
 import { session } from "../data/session.js";
 import { h } from "../dom.js";
-import { compareNames, time } from "../format.js";
+import { compareNames, shellWord, time } from "../format.js";
 import { currentRoute, setQuery } from "../router.js";
 import { card, code, empty, text, whenLoaded } from "./parts.js";
 
@@ -39,7 +39,7 @@ export function outputCard(service, placements) {
 function linesOf(service, { lines, responded }) {
   return [
     !responded && h("p", { key: "silent", class: "stale" }, "The supervisor on this host does not respond. An installed service also has its output in ",
-      code(`journalctl -u flux-run@${service}`), " on the host."),
+      code(`journalctl -u ${shellWord(`flux-run@${service}`)}`), " on the host."),
     lines.length === 0
       ? responded && empty("The copies on this host have printed nothing.")
       : h("div", { key: "lines", class: "body" },

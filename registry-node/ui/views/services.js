@@ -11,7 +11,7 @@ import { rotation } from "../data/rotation.js";
 import { session } from "../data/session.js";
 import { traffic } from "../data/traffic.js";
 import { h } from "../dom.js";
-import { compareNames, integer, plural, words } from "../format.js";
+import { compareNames, integer, plural, shellWord, words } from "../format.js";
 import { changeLog } from "./changes.js";
 import { figures } from "./charts.js";
 import { filtered, paged, searchBox, searchTerms } from "./list.js";
@@ -106,7 +106,7 @@ export function firstSteps() {
   const node = new URL("..", location.href).href.replace(/\/$/, "");
   return h("div", { class: "empty" },
     h("p", {}, authenticationEnabled ? "No instance that you may read is registered." : "No instance is registered.", " Register one, and it appears here:"),
-    h("pre", {}, `registryctl --endpoints ${node} register web --url http://127.0.0.1:9000 --keep`));
+    h("pre", {}, `registryctl --endpoints ${shellWord(node)} register web --url http://127.0.0.1:9000 --keep`));
 }
 
 /** @param {Counts} counts */

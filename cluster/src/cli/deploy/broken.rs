@@ -5,6 +5,7 @@ use std::{fs::File, process::Stdio, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
 use flux::{Client, FOLLOWER_KEY};
+use flux_input::command;
 use hyper::Uri;
 use nix::{
     sys::signal::{Signal, kill},
@@ -53,7 +54,7 @@ pub(super) async fn ship(cluster: &Cluster, registry: &Client, service: &str) ->
             anyhow::Ok(())
         });
         registered.await.with_context(|| format!("the host has not registered; see {}", log.display()))??;
-        print_line(&format!("registryctl deploy {service} {BROKEN}"));
+        print_line(&command!("registryctl deploy {} {}", service, BROKEN));
         let status = registryctl(cluster)?.args(["deploy", service, BROKEN]).status().await?;
         ensure!(status.code() == Some(ROLLED_BACK), "the release was not rolled back ({status})");
         anyhow::Ok(())

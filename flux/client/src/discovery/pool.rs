@@ -8,6 +8,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flux_input::command;
+
 use super::choice::{Choice, Versions, Weighted};
 use super::health::{Health, Verdict};
 use crate::injected::injected_bug;
@@ -255,6 +257,9 @@ impl Pool {
             Verdict::Refusing => format!("{} refuses connections", entry.instance.url),
             _ => "its instances have not answered a health check yet".to_owned(),
         };
-        error(Code::Unavailable, &format!("{why}; see `registryctl instances {service}`"))
+        error(
+            Code::Unavailable,
+            &format!("{why}; see `{instances}`", instances = command!("registryctl instances {}", service)),
+        )
     }
 }

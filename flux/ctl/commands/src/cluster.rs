@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use flux_client::{Answer, Client, Code, Error, Member, NodeStatus, Role};
+use flux_input::command;
 use flux_session::flags::values::seconds;
 use flux_session::output::{FromPeers, MemberStatus, line};
 use flux_session::{CliError, Session};
@@ -254,8 +255,8 @@ async fn host_reminder(session: &Session<'_>, node: &Member) -> Option<String> {
     let hosts = Box::pin(session.call(wire::ListHostsRequest::default())).await.ok()?.value.hosts;
     let name = hosts.into_iter().find(|host| host.node_id == node.id && host.name == node.name)?.name;
     Some(format!(
-        "warning: the host {name} keeps its tokens, and knows the root token and the CA's key; to retire it, run \
-         `registryctl hosts remove {name}`"
+        "warning: the host {name} keeps its tokens, and knows the root token and the CA's key; to retire it, run `{remove}`",
+        remove = command!("registryctl hosts remove {}", name),
     ))
 }
 

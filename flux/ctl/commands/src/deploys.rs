@@ -9,6 +9,7 @@ mod tests;
 mod text;
 
 use flux_client::{Answer, Code, Deploy, DeployChange, DeployOutcome, DeployPhase, Error, ServiceDeploys};
+use flux_input::command;
 use flux_session::output::console::printable;
 use flux_session::output::{line, table};
 use flux_session::{CliError, Session};
@@ -200,7 +201,8 @@ async fn follow(session: &Session<'_>, deploy: Deploy) -> Result<Deploy, CliErro
         what: format!("cannot follow deploy {id} of {service}"),
         error,
         hint: format!(
-            "the deploy continues without this command; attach with `registryctl deploys {service} --wait`"
+            "the deploy continues without this command; attach with `{deploys}`",
+            deploys = command!("registryctl deploys {} --wait", service),
         ),
     })
 }
@@ -217,8 +219,9 @@ impl Drop for Reminder<'_, '_> {
         let Reminder { session, service, id } = self;
         if session.stop.is_cancelled() {
             session.log(&format!(
-                "deploy {id} of {service} continues: follow it with `registryctl deploys {service} --wait`, or end it \
-                 with `registryctl rollback {service}`"
+                "deploy {id} of {service} continues: follow it with `{deploys}`, or end it with `{rollback}`",
+                deploys = command!("registryctl deploys {} --wait", service),
+                rollback = command!("registryctl rollback {}", service),
             ));
         }
     }
@@ -245,8 +248,10 @@ fn conclude(session: &mut Session<'_>, deploy: &Deploy) -> Result<(), CliError> 
 
 fn detach(session: &mut Session<'_>, deploy: &Deploy) -> Result<(), CliError> {
     let Deploy { service, id, .. } = deploy;
-    let text =
-        format!("{service}: deploy {id} is running; attach with `registryctl deploys {service} --wait`");
+    let text = format!(
+        "{service}: deploy {id} is running; attach with `{deploys}`",
+        deploys = command!("registryctl deploys {} --wait", service),
+    );
     session.print(&if session.output.json { line(&json!(deploy)) } else { format!("{}\n", printable(&text)) })
 }
 

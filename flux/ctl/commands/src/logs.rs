@@ -9,6 +9,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use flux_client::Error;
 use flux_client::internal::lengthen;
+use flux_input::command;
 use flux_session::output::console::printable;
 use flux_session::output::{line, time};
 use flux_session::{CliError, Session};
@@ -70,8 +71,8 @@ pub(crate) async fn run(session: &mut Session<'_>, what: &Logs) -> Result<(), Cl
             list(&silent)
         ),
         hint: format!(
-            "on that host, an installed service has its output in `journalctl -u flux-run@{}`",
-            what.service
+            "on that host, an installed service has its output in `{journalctl}`",
+            journalctl = command!("journalctl -u flux-run@{}", what.service),
         ),
     });
     if !what.follow {

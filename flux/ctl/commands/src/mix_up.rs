@@ -1,5 +1,6 @@
 //! Explains a name that was not found because it is a service instead of an instance, or the reverse.
 
+use flux_input::command;
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
 
@@ -16,8 +17,9 @@ pub fn explain<'a>(session: &'a Session<'_>, error: &'a CliError) -> LocalBoxFut
                 (!ids.is_empty()).then(|| CliError::NotFound {
                     what: format!("{id:?} is a service, and this command takes the id of an instance"),
                     hint: format!(
-                        "use an id such as {}; `registryctl instances {id}` lists them",
-                        ids.join(", ")
+                        "use an id such as {}; `{instances}` lists them",
+                        ids.join(", "),
+                        instances = command!("registryctl instances {}", id),
                     ),
                 })
             }
@@ -25,7 +27,7 @@ pub fn explain<'a>(session: &'a Session<'_>, error: &'a CliError) -> LocalBoxFut
                 let instance = session.client.get(service).await.ok()?.value;
                 (instance.service != *service).then(|| CliError::NotFound {
                     what: format!("{what}; that is the id of an instance of {:?}", instance.service),
-                    hint: format!("`registryctl get {service}` shows it"),
+                    hint: format!("`{get}` shows it", get = command!("registryctl get {}", service)),
                 })
             }
             _ => None,

@@ -6,6 +6,7 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use flux_client::tables::{Table, TableOutcome};
 use flux_client::{Code, Error};
+use flux_input::command;
 use flux_records::PauseOwner;
 use flux_session::flags::instance::Reason;
 use flux_session::flags::values::duration;
@@ -136,7 +137,10 @@ async fn change(
         match await_deploy(session, service, patience).await.map_err(failed)? {
             Some(resumed) => revision = revision.max(resumed),
             None if *wait => {
-                let hint = format!("it then resumes by itself; see `registryctl deploys {name}`");
+                let hint = format!(
+                    "it then resumes by itself; see `{deploys}`",
+                    deploys = command!("registryctl deploys {}", name),
+                );
                 return Err(CliError::TimedOut { what, hint });
             }
             None => {

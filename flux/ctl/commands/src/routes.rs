@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use flux_client::{Code, RouteAtBalancer, RouteInfo};
+use flux_input::command;
 use flux_session::output::{line, some_of, table};
 use flux_session::{CliError, Session};
 use serde_json::{Value, json};
@@ -30,7 +31,8 @@ pub(crate) async fn list(session: &mut Session<'_>, what: &List) -> Result<(), C
     if list.routes.is_empty() {
         let service = what.service.as_deref().unwrap_or("SERVICE");
         session.log(&format!(
-            "there are no routes; add one with `registryctl service set {service} --route HOST`"
+            "there are no routes; add one with `{set}`",
+            set = command!("registryctl service set {} --route HOST", service),
         ));
     }
     let row = |route: RouteInfo| {

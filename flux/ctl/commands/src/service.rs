@@ -7,6 +7,7 @@ use clap::builder::{BoolishValueParser, NonEmptyStringValueParser};
 use clap::{ArgGroup, Args, Subcommand};
 use flux_client::tables::notices;
 use flux_client::{BarrierReport, Code, Error, RouteInfo, ServiceSettings, Settings, SettingsChange, Status};
+use flux_input::command;
 use flux_records::{Notice, Topic};
 use flux_session::flags::calls::{self, CallFlags};
 use flux_session::flags::instance::Reason;
@@ -221,7 +222,8 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         }
         if what.internal == Some(false) {
             let hint = format!(
-                "run `registryctl service set {service} --internal --wait`, and then repeat this command"
+                "run `{set}`, and then repeat this command",
+                set = command!("registryctl service set {} --internal --wait", service),
             );
             require_none_keeps(
                 &client,

@@ -2,6 +2,7 @@
 
 use flux_client::tables::notices;
 use flux_client::{Client, Error, Settings};
+use flux_input::command;
 use flux_records::calls::{CallSettings, FEATURE};
 use flux_records::{Notice, Topic};
 use flux_session::CliError;
@@ -45,9 +46,9 @@ pub(crate) async fn unapplied(client: &Client, settings: &Settings) -> Result<Ve
             found.push(Unapplied {
                 message: format!("the TCP port of {service} is closed at the balancer {name}: {reason}"),
                 remedy: format!(
-                    "on that host, stop the program that `ss -ltnp 'sport = {}'` shows, or choose another port with \
-                     `registryctl service set {service} --tcp-port PORT`",
-                    of.calls.tcp_port
+                    "on that host, stop the program that `ss -ltnp 'sport = {}'` shows, or choose another port with `{set}`",
+                    of.calls.tcp_port,
+                    set = command!("registryctl service set {} --tcp-port PORT", service),
                 ),
             });
         }

@@ -8,6 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::{Args, Subcommand};
 use flux_client::{Code, Identity, NewToken, TokenInfo};
+use flux_input::command;
 use flux_session::files::out_file::OutFile;
 use flux_session::flags::instance::Reason;
 use flux_session::flags::values::lifetime;
@@ -90,7 +91,10 @@ async fn create(session: &mut Session<'_>, what: &Create) -> Result<(), CliError
         Some(path) => OutFile::prepare(path, *force, 0o600).await?,
         None => OutFile::Stdout,
     };
-    let start_over = format!("revoke it with `registryctl token revoke {name}`, and create it again");
+    let start_over = format!(
+        "revoke it with `{revoke}`, and create it again",
+        revoke = command!("registryctl token revoke {}", name),
+    );
     let client = reason.apply(&session.client);
     // If the first attempt took effect, a repetition finds the name taken and creates no second token.
     let answer =

@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use flux_client::internal::is_retiring;
 use flux_client::{Code, Instance, RegistrationState, ShutdownOptions, Status, TTL_DEFAULT, WriteOptions};
+use flux_input::command;
 use flux_records::slot::{ORDER_KEY, SLOT_KEY};
 use flux_session::flags::instance::{InstanceFlags, Reason, StatusName};
 use flux_session::{CliError, Session};
@@ -87,8 +88,8 @@ pub(crate) async fn register(session: &mut Session<'_>, what: &Register) -> Resu
             let failed = format!("cannot register {:?}", instance.id);
             let hint = match error.code() {
                 Code::Precondition => format!(
-                    "omit --if-absent to replace the existing instance; `registryctl instances {}` shows it",
-                    instance.service
+                    "omit --if-absent to replace the existing instance; `{instances}` shows it",
+                    instances = command!("registryctl instances {}", instance.service),
                 ),
                 _ => String::new(),
             };
@@ -109,7 +110,8 @@ fn explain_readiness(session: &Session<'_>, instance: &Instance) {
     if instance.status == Status::Up {
         let id = &instance.id;
         session.log(&format!(
-            "{id} takes requests once its health check passes; `registryctl wait {id}` waits for that"
+            "{id} takes requests once its health check passes; `{wait}` waits for that",
+            wait = command!("registryctl wait {}", id),
         ));
     }
 }
@@ -197,7 +199,10 @@ pub(crate) async fn set_status(
         let (drained, instance) = (Box::pin(super::drains::drained(&session.client)).await, &answer.value);
         if let Some((host, _)) = drained.iter().find(|(_, drain)| super::drains::covers(drain, instance)) {
             let what = format!("{id} is set to up, but gets no requests, because its host is drained");
-            return Err(CliError::Refused { what, hint: format!("run `registryctl hosts resume {host}`") });
+            return Err(CliError::Refused {
+                what,
+                hint: format!("run `{resume}`", resume = command!("registryctl hosts resume {}", host)),
+            });
         }
     }
     session.print(&session.output.instance(&answer))?;
@@ -225,7 +230,11 @@ pub(crate) async fn name_neighbours(session: &Session<'_>, instance: &Instance) 
     for Instance { id, version, .. } in
         all.value.iter().filter(is_neighbour).filter(|other| !is_retiring(other))
     {
-        session.log(&format!("warning: this also applies to {id} ({version}), which can take the place of {}; `registryctl up {id}` ends that", instance.id));
+        session.log(&format!(
+            "warning: this also applies to {id} ({version}), which can take the place of {}; `{up}` ends that",
+            instance.id,
+            up = command!("registryctl up {}", id),
+        ));
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use flux_client::internal::{self, Call, Sources};
 use flux_client::{Answer, Builder, Client, Error};
+use flux_input::escape::printable_lines;
 use tokio_util::sync::CancellationToken;
 
 use crate::CliError;
@@ -61,7 +62,7 @@ impl Session<'_> {
         self.timeout..self.slow_timeout
     }
 
-    /// Writes a result to standard output. If the reader has gone away, as `head` does, the command continues, because
+    /// Writes a result to standard output, with control characters escaped. If the reader has gone away, as `head` does, the command continues, because
     /// its exit code must still tell whether it succeeded.
     pub fn print(&mut self, text: &str) -> Result<(), CliError> {
         match self.print_while_read(text) {
@@ -73,7 +74,7 @@ impl Session<'_> {
     /// Like [`Session::print`], for a command that only prints. It ends when the reader has gone away.
     pub fn print_while_read(&mut self, text: &str) -> Result<(), CliError> {
         self.console.end_progress();
-        self.write(text.as_bytes()).map_err(|error| match error.kind() {
+        self.write(printable_lines(text).as_bytes()).map_err(|error| match error.kind() {
             io::ErrorKind::BrokenPipe => CliError::OutputClosed,
             _ => CliError::Other(format!("cannot write to stdout: {error}")),
         })

@@ -16,6 +16,7 @@ use std::time::{Duration, Instant};
 
 use flux_client::internal::lengthen;
 use flux_client::{Assignment, Follower};
+use flux_input::command;
 use flux_plan::HostPlan;
 use flux_records::follow::Report;
 use flux_runtime::systemd;
@@ -288,8 +289,10 @@ impl Supervisor<'_, '_> {
             _ if self.plan.wanted().is_some() => return,
             _ => {
                 let service = &self.launch.flags.instance.service;
-                let text =
-                    format!("no version is recorded; waiting for `registryctl deploy {service} VERSION`");
+                let text = format!(
+                    "no version is recorded; waiting for `{deploy}`",
+                    deploy = command!("registryctl deploy {} VERSION", service),
+                );
                 if !self.readiness.has_started() {
                     self.context.session.log(&text);
                 }

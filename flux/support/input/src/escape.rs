@@ -14,6 +14,14 @@ pub fn printable(text: &str) -> Cow<'_, str> {
     escape(text, |c, out| out.extend(c.escape_default()))
 }
 
+/// Like [`printable`], but keeps line feeds and tabs.
+pub fn printable_lines(text: &str) -> Cow<'_, str> {
+    escape(text, |c, out| match c {
+        '\n' | '\t' => out.push(c),
+        _ => out.extend(c.escape_default()),
+    })
+}
+
 /// Escapes the same characters in JSON, which leaves its value unchanged.
 pub fn printable_json(json: &str) -> Cow<'_, str> {
     escape(json, |c, out| match c {

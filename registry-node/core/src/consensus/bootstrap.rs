@@ -9,6 +9,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use flux_input::shell;
 use futures_util::future::join_all;
 use proto::raft::v1 as pb;
 use registry_catalog::Invalid;
@@ -56,7 +57,8 @@ pub enum Error {
     #[error(
         "{dir} is empty, but node {peer} reports that cluster {cluster} is running: node {id} has lost its data and must not \
          vote again under its id. Replace it by a node with a new id: start `registry-node --id NEW --dir DIR --join {join}`, \
-         then `registryctl --endpoints {rest} cluster replace {id} REST_URL_OF_NEW`", dir = .dir.display()
+         then `registryctl --endpoints {rest} cluster replace {id} REST_URL_OF_NEW`",
+        dir = .dir.display(), join = shell::word(.join), rest = shell::word(.rest)
     )]
     Wiped {
         /// The directory.
@@ -209,7 +211,10 @@ async fn join(config: &Config, peer: &str, server: &PeerServer, dial: &Dial) -> 
     info!(
         "joined cluster {}. Unless `registryctl join` is adding this node, run: registryctl --endpoints {} cluster join {} \
          (then `cluster promote {id}`), or `cluster replace OLD {}`",
-        answer.cluster_id, answer.rest, at.rest, at.rest
+        answer.cluster_id,
+        shell::word(&answer.rest),
+        shell::word(&at.rest),
+        shell::word(&at.rest)
     );
     Ok(Bootstrapped { cluster_id: answer.cluster_id.into(), found_with: None })
 }

@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use flux_input::command;
 use openraft::{Raft, ServerState, async_runtime::watch::WatchReceiver};
 use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::task::TaskTracker;
@@ -225,9 +226,10 @@ impl Node {
         Err(Error::NotReady {
             why: format!(
                 "node {id} is waiting to be added to cluster {cluster}. Unless `registryctl join` has set it up, run \
-                 `registryctl cluster join {rest}` or `registryctl cluster replace OLD {rest}`. If that is done, \
-                 check that the leader can reach {}",
-                self.settings.own.peer
+                 `{join}` or `{replace}`. If that is done, check that the leader can reach {}",
+                self.settings.own.peer,
+                join = command!("registryctl cluster join {}", rest),
+                replace = command!("registryctl cluster replace OLD {}", rest),
             ),
         })
     }

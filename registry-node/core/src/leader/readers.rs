@@ -9,6 +9,7 @@ use std::{
     time::Duration,
 };
 
+use flux_input::command;
 use futures_util::future::join_all;
 use registry_catalog::{Grants, LEVEL_4, Role, ServiceName, fold_name};
 use serde::{Deserialize, Serialize};
@@ -170,8 +171,9 @@ fn warning(service: &ServiceName, readers: &[Reader], min_drain: Duration) -> Op
     };
     let apis = by_api.iter().map(describe).collect::<Vec<_>>().join(", ");
     Some(format!(
-        "clients have recently read {service} through {apis}, and may still call the instance from their caches: \
-         `registryctl service set {service} --min-drain {seconds}s` makes drains wait for them"
+        "clients have recently read {service} through {apis}, and may still call the instance from their caches: `{set}` \
+         makes drains wait for them",
+        set = command!("registryctl service set {} --min-drain {}s", service, seconds),
     ))
 }
 

@@ -8,6 +8,7 @@ mod undo;
 
 use std::sync::Arc;
 
+use flux_input::command;
 use flux_records::{ReleaseId, follow::Checks, level_5};
 use registry_catalog::{
     Catalog, LEVEL_5, Provenance, ServiceName,
@@ -203,9 +204,15 @@ impl ServiceDeploys {
         let service = &self.service;
         self.deploys.iter().find(|deploy| id == 0 || deploy.id == id).ok_or_else(|| match id {
             0 => {
-                format!("{service} has had no deploy: start one with `registryctl deploy {service} VERSION`")
+                format!(
+                    "{service} has had no deploy: start one with `{deploy}`",
+                    deploy = command!("registryctl deploy {} VERSION", service),
+                )
             }
-            _ => format!("{service} has no deploy {id}: `registryctl deploys {service}` lists its deploys"),
+            _ => format!(
+                "{service} has no deploy {id}: `{deploys}` lists its deploys",
+                deploys = command!("registryctl deploys {}", service),
+            ),
         })
     }
 

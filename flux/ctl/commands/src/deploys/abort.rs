@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use flux_input::command;
 use flux_session::output::console::printable;
 use flux_session::output::line;
 use flux_session::{CliError, Session};
@@ -35,7 +36,8 @@ pub(super) async fn command(session: &Session<'_>, what: &RollBack) -> Result<Op
             return Err(CliError::TimedOut {
                 what: format!("--before-deploy of {service} has not ended on {host}"),
                 hint: format!(
-                    "see `registryctl logs {service} --host {host}`, or kill the command on that host"
+                    "see `{logs}`, or kill the command on that host",
+                    logs = command!("registryctl logs {} --host {}", service, host),
                 ),
             });
         }

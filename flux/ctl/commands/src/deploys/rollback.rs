@@ -1,6 +1,7 @@
 //! The command `rollback`.
 
 use flux_client::{Code, Deploy, DeployChange, DeployOutcome, DeployPhase};
+use flux_input::command;
 use flux_session::output::console::printable;
 use flux_session::{CliError, Session};
 
@@ -94,9 +95,13 @@ async fn report(
         let mut text = format!("{service}: nothing changed: its last {kind} has been undone already");
         if !change.current_version.is_empty() {
             text += &format!(
-                ", and it stays on {}; `registryctl rollback {service} --to {}` goes further back",
+                ", and it stays on {}; `{rollback}` goes further back",
                 change.current_version,
-                earlier.as_deref().unwrap_or("VERSION")
+                rollback = command!(
+                    "registryctl rollback {} --to {}",
+                    service,
+                    earlier.as_deref().unwrap_or("VERSION")
+                ),
             );
         }
         // A repeated return prints its result again.

@@ -1,6 +1,7 @@
 //! Describes deploys in words: their progress, their results and their rows in a table.
 
 use flux_client::{Deploy, DeployOutcome, DeployPhase, DeployStage, ServiceDeploys};
+use flux_input::command;
 use flux_session::output::console::printable;
 use flux_session::output::{table, time};
 
@@ -132,7 +133,11 @@ pub(super) fn result(deploy: &Deploy) -> Vec<String> {
     }];
     lines.extend(deploy.notes.iter().map(|note| format!("note: {note}")));
     if deploy.outcome.is_none() {
-        lines.push(format!("it is still being judged; run `registryctl promote {service}` or `registryctl rollback {service}`"));
+        lines.push(format!(
+            "it is still being judged; run `{promote}` or `{rollback}`",
+            promote = command!("registryctl promote {}", service),
+            rollback = command!("registryctl rollback {}", service),
+        ));
     }
     if !deploy.to_stop.is_empty() {
         let loser = if deploy.outcome == Some(DeployOutcome::Promoted) { from } else { to };

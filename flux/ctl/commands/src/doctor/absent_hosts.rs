@@ -1,5 +1,6 @@
 //! Gives each host that is down one finding, and moves the findings that follow from it below that one. Does no I/O.
 
+use flux_input::command;
 use proto::registry::v1::HostStatus;
 use proto::registry::v1::host_status::State;
 use serde::Serialize;
@@ -69,17 +70,22 @@ fn judge(host: &HostStatus, findings: &[Finding]) -> Option<Finding> {
     });
     let start =
         format!("start {name} or repair its network; if it runs, see `systemctl status 'flux-*'` there");
-    let resume = format!("once it is back, run `registryctl hosts resume {name}`");
+    let resume =
+        format!("once it is back, run `{resume}`", resume = command!("registryctl hosts resume {}", name));
     let remove = match is_rolled_back {
         true => "keep its data, which may have the only copy of some writes".to_owned(),
-        false => format!("only if it is lost for good, run `registryctl hosts remove {name}`"),
+        false => format!(
+            "only if it is lost for good, run `{remove}`",
+            remove = command!("registryctl hosts remove {}", name),
+        ),
     };
     let (severity, state, remedy) = match host.state() {
         State::Down => (
             Severity::Problem,
             "is down",
             format!(
-                "{start}; to deploy without it meanwhile, run `registryctl hosts drain {name}`; {remove}"
+                "{start}; to deploy without it meanwhile, run `{drain}`; {remove}",
+                drain = command!("registryctl hosts drain {}", name),
             ),
         ),
         State::Off if host.may_be_absent => (Severity::Warning, "is drained and off", resume),

@@ -1,5 +1,6 @@
 //! The findings about the balancers' certificates. Does no I/O.
 
+use flux_input::command;
 use flux_session::output::time;
 
 use super::checks::{About, Finding, Severity, count};
@@ -24,7 +25,10 @@ pub(super) fn judge(overview: &Overview, now_ms: u64) -> Vec<Finding> {
         |expiry: u64| if expiry < now_ms + URGENT_MS { Severity::Problem } else { Severity::Warning };
     let of_entry = |Entry { name, state, expires_ms, last_error, .. }: &Entry| {
         let error = last_error.as_deref()?;
-        let retry = format!("fix that, and run `registryctl certs renew '{name}'` to skip the back-off");
+        let retry = format!(
+            "fix that, and run `{renew}` to skip the back-off",
+            renew = command!("registryctl certs renew {}", name),
+        );
         Some(match (state, expires_ms) {
             (State::Excluded, Some(expiry)) => finding(
                 urgency(*expiry),

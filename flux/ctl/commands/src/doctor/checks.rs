@@ -10,6 +10,7 @@ use flux_client::internal::is_loopback;
 use flux_client::{
     Code, Error, ErrorKind, Identity, Member, NodeStatus, ParticipantInfo, ParticipantState, Role, TokenInfo,
 };
+use flux_input::command;
 use flux_session::output::time;
 use serde::Serialize;
 
@@ -212,7 +213,8 @@ fn reachability(cluster: &Observations, report: &mut Report) -> String {
     });
     for (Member { id, name, rest, .. }, facts) in &cluster.nodes {
         let remove_host = format!(
-            "replace the host: `registryctl hosts remove {name}`, `registryctl invite`, and `join` on the new one"
+            "replace the host: `{remove}`, `registryctl invite`, and `join` on the new one",
+            remove = command!("registryctl hosts remove {}", name),
         );
         match facts {
             Ok(facts) if facts.cluster_id != cluster.cluster_id => report.add(
@@ -511,11 +513,14 @@ fn balancers(cluster: &Observations, report: &mut Report) -> String {
     for ParticipantInfo { id, name, state, silent, .. } in &roster {
         let message = format!("{id} is {}, and has been silent for {} s", state.as_str(), silent.as_secs());
         let remedy = format!(
-            "it may be serving a stale catalog, so check its log; if it is gone, run `registryctl balancers remove {id}`"
+            "it may be serving a stale catalog, so check its log; if it is gone, run `{remove}`",
+            remove = command!("registryctl balancers remove {}", id),
         );
         let after_init = format!(
             "it may be serving a stale catalog, so see `journalctl -u flux-balancer` on {name}; if that host is gone, run \
-             `registryctl hosts remove {name}`, and if only this process is, `registryctl balancers remove {id}`"
+             `{remove}`, and if only this process is, `{balancers_remove}`",
+            remove = command!("registryctl hosts remove {}", name),
+            balancers_remove = command!("registryctl balancers remove {}", id),
         );
         let remedy = cluster.remedy(&after_init, &remedy);
         match state {
@@ -593,7 +598,10 @@ fn access(cluster: &Observations, report: &mut Report) -> String {
     }
     for (name, at_ms) in expiries {
         if at_ms < cluster.now_ms + EXPIRY_WARNING_DAYS * DAY_MS {
-            let remedy = format!("give its clients a new token, then run `registryctl token revoke {name}`");
+            let remedy = format!(
+                "give its clients a new token, then run `{revoke}`",
+                revoke = command!("registryctl token revoke {}", name),
+            );
             report.add(Warning, format!("the token {name} {}", expires(at_ms, cluster.now_ms)), &remedy);
         }
     }

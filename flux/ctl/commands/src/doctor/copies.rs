@@ -1,6 +1,7 @@
 //! Finds the hosts that lack copies, and the routes that have no instance. Does no I/O.
 
 use flux_client::{Error, Placement};
+use flux_input::command;
 use proto::registry::v1::UnservedRoutes;
 
 use super::checks::{About, Finding, Severity, count};
@@ -63,14 +64,18 @@ fn host(Placement { service, host, installed, copies, ready, problem, .. }: &Pla
     };
     let unit = if *installed {
         format!(
-            ", or `systemctl status flux-run@{service}` on that host; if it lacks the release, repeat `install` with --on all and --upload"
+            ", or `{status}` on that host; if it lacks the release, repeat `install` with --on all and --upload",
+            status = command!("systemctl status flux-run@{}", service),
         )
     } else {
         String::new()
     };
     let remedy = format!(
-        "see `registryctl logs {service} --host {host}`{unit}; if a hung copy is not replaced, run `registryctl restart \
-         {service}`; if the host is gone for good, run `registryctl uninstall {service} --host {host}`"
+        "see `{logs}`{unit}; if a hung copy is not replaced, run `{restart}`; if the host is gone for good, run \
+         `{uninstall}`",
+        logs = command!("registryctl logs {} --host {}", service, host),
+        restart = command!("registryctl restart {}", service),
+        uninstall = command!("registryctl uninstall {} --host {}", service, host),
     );
     Finding {
         check: "copies",
@@ -91,8 +96,10 @@ fn differences(name: &str, service: &Availability) -> Vec<Finding> {
     });
     let known = service.differences().into_iter().map(|difference| format!("{name} has {difference}"));
     let remedy = format!(
-        "`registryctl describe {name} --on all` shows each host's flags and variables; unless the difference is intended, repeat \
-         `registryctl install {name}` with --on all, and with --unset-env for a variable that only some hosts have"
+        "`{describe}` shows each host's flags and variables; unless the difference is intended, repeat `{install}` with \
+         --on all, and with --unset-env for a variable that only some hosts have",
+        describe = command!("registryctl describe {} --on all", name),
+        install = command!("registryctl install {}", name),
     );
     let finding = |message| Finding {
         check: "copies",
@@ -121,7 +128,7 @@ fn crashes(Placement { service, host, restarts, problem, .. }: &Placement) -> Op
         about: About::Cluster,
         severity: Severity::Warning,
         message: format!("{service} on {host} has exited {restarts} times in the last ten minutes"),
-        remedy: format!("see `registryctl logs {service} --host {host}`"),
+        remedy: format!("see `{logs}`", logs = command!("registryctl logs {} --host {}", service, host)),
     })
 }
 
@@ -130,7 +137,10 @@ fn command(Placement { service, host, blocks_deploys, .. }: &Placement) -> Optio
         check: "copies", about: About::Cluster,
         severity: Severity::Problem,
         message: format!("{service} cannot be deployed: {host} still runs the --before-deploy of a deploy that was rolled back"),
-        remedy: format!("wait for the command, or stop it with `registryctl rollback {service} --abort-command`"),
+        remedy: format!(
+            "wait for the command, or stop it with `{rollback}`",
+            rollback = command!("registryctl rollback {} --abort-command", service),
+        ),
     })
 }
 
@@ -145,8 +155,11 @@ fn route(
         severity: Severity::Problem,
         message: format!("{service}: {problem}{others}"),
         remedy: format!(
-            "see `registryctl instances {service}`, and start the service or resume its host; if it is meant to be down, remove \
-             its routes, end internal calls with `service set {service} --internal=false`, or run `registryctl service stop {service}`"
+            "see `{instances}`, and start the service or resume its host; if it is meant to be down, remove its routes, end \
+             internal calls with `{set}`, or run `{stop}`",
+            instances = command!("registryctl instances {}", service),
+            set = command!("service set {} --internal=false", service),
+            stop = command!("registryctl service stop {}", service),
         ),
     }
 }

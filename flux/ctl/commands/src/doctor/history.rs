@@ -2,6 +2,7 @@
 
 use flux_client::Client;
 use flux_client::tables::notices;
+use flux_input::command;
 use flux_records::{Notice, Topic};
 
 use super::checks::{About, Finding, Observations, Severity};
@@ -53,20 +54,24 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
                          policy and may have been rolled back"
                     ),
                     remedy: format!(
-                        "add the protected routes again with `registryctl service set {service} --add --route ROUTE --policy NAME`; \
-                         after any change of the routes of {service}, the balancer serves the registry's"
+                        "add the protected routes again with `{set}`; after any change of the routes of {service}, the \
+                         balancer serves the registry's",
+                        set = command!("registryctl service set {} --add --route ROUTE --policy NAME", service),
                     ),
                 });
             } else if let Notice::KeptInternal { service } = notice
                 && lacks_internal(client, service).await
             {
                 findings.push(Finding {
-                    check: "rollback", about: About::Cluster,
+                    check: "rollback",
+                    about: About::Cluster,
                     severity: Severity::Problem,
-                    message: format!("the balancer {name} keeps {service} internal, but the registry lacks that setting"),
+                    message: format!(
+                        "the balancer {name} keeps {service} internal, but the registry lacks that setting"
+                    ),
                     remedy: format!(
-                        "run `registryctl service set {service} --internal --wait`, and then `--internal=false` if the \
-                         service should be public"
+                        "run `{set}`, and then `--internal=false` if the service should be public",
+                        set = command!("registryctl service set {} --internal --wait", service),
                     ),
                 });
             }

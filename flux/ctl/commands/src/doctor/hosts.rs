@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use flux_client::{ParticipantInfo, ParticipantState};
+use flux_input::command;
 use flux_records::drain::HostDrain;
 use flux_session::Session;
 use flux_session::registry::host_list::{fetch_brief, has_role};
@@ -35,9 +36,12 @@ pub(super) async fn examine(session: &Session<'_>, drained: &BTreeMap<String, Ho
             None => format!("the balancer of {name} is not on the roster"),
         };
         let remedy = format!(
-            "run `systemctl start flux-balancer` on {name}; if it runs already, it serves a stale catalog, and its log says why; \
-             if the host needs no balancer, run `registryctl balancers remove {name}` while that is listed as stopped; \
-             if the host is meant to be down, run `registryctl hosts drain {name}` or `registryctl hosts remove {name}`"
+            "run `systemctl start flux-balancer` on {name}; if it runs already, it serves a stale catalog, and its log says \
+             why; if the host needs no balancer, run `{remove}` while that is listed as stopped; if the host is meant to \
+             be down, run `{drain}` or `{hosts_remove}`",
+            remove = command!("registryctl balancers remove {}", name),
+            drain = command!("registryctl hosts drain {}", name),
+            hosts_remove = command!("registryctl hosts remove {}", name),
         );
         findings.push(Finding {
             check: "balancers",

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use flux_client::internal::is_retiring;
 use flux_client::{Client, Instance, Status};
+use flux_input::command;
 use flux_records::drain::HostDrain;
 use flux_records::slot::SLOT_KEY;
 use flux_session::flags::instance::TURN_SERVICE;
@@ -50,7 +51,10 @@ pub(super) async fn examine(
             )
             .trim_end_matches(": ")
             .to_owned(),
-            remedy: format!("it gets no requests until you run `registryctl hosts resume {host}`"),
+            remedy: format!(
+                "it gets no requests until you run `{resume}`",
+                resume = command!("registryctl hosts resume {}", host),
+            ),
         }
     }));
     // Only a supervised copy shows whether its drain is an operator's.

@@ -2,6 +2,7 @@
 
 use flux_client::Client;
 use flux_client::tables::{Table, notices};
+use flux_input::command;
 use flux_records::{Notice, Pause, PauseOwner, Topic};
 
 use super::checks::{About, Finding, Severity};
@@ -27,7 +28,10 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
             about: About::Cluster,
             severity,
             message: format!("{name} is paused, and its requests {result}"),
-            remedy: format!("when the work on it has ended, run `registryctl service resume {name}`"),
+            remedy: format!(
+                "when the work on it has ended, run `{resume}`",
+                resume = command!("registryctl service resume {}", name),
+            ),
         }
     };
     paused.map(finding).collect()

@@ -1,6 +1,7 @@
 //! Finds the routes that a balancer does not serve, and the public ones that look internal.
 
 use flux_client::{Client, RouteInfo, RouteState};
+use flux_input::command;
 use serde_json::Value;
 
 use super::checks::{About, Finding, Severity, count};
@@ -57,7 +58,8 @@ fn looks_internal(RouteInfo { service, name, definition, .. }: &RouteInfo) -> Op
             "the route {name} of {service} looks internal, but public listeners serve it for `Host: {host}`"
         ),
         remedy: format!(
-            "remove the route, or give it a policy; callers with `--uses {service}` need none once it has --internal"
+            "remove the route, or give it a policy; callers with `{uses}` need none once it has --internal",
+            uses = command!("--uses {}", service),
         ),
     })
 }

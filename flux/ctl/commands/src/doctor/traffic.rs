@@ -2,6 +2,7 @@
 
 use flux_client::tables::notices;
 use flux_client::{Client, ServiceTraffic, Traffic, TrafficSummary};
+use flux_input::command;
 use flux_records::{Notice, Topic};
 use proto::registry::v1::participant::State;
 
@@ -52,7 +53,8 @@ pub(super) async fn examine_overloads(client: &Client) -> Vec<Finding> {
                     balancer.name
                 ),
                 remedy: format!(
-                    "see `registryctl instances {service}`; repair or add instances, or raise --max-requests"
+                    "see `{instances}`; repair or add instances, or raise --max-requests",
+                    instances = command!("registryctl instances {}", service),
                 ),
             });
         }
@@ -68,7 +70,8 @@ fn degraded(service: &str, notes: &Notes) -> Option<Finding> {
         severity: Severity::Warning,
         message: format!("{service} is degraded: {id} at {}", note.text),
         remedy: format!(
-            "see `registryctl instances {service}`; repair or add instances, or raise a limit that is reached"
+            "see `{instances}`; repair or add instances, or raise a limit that is reached",
+            instances = command!("registryctl instances {}", service),
         ),
     })
 }
@@ -96,8 +99,11 @@ fn finding(ServiceTraffic { service, summary, versions, instances, .. }: &Servic
         severity: if summary.failing { Severity::Problem } else { Severity::Warning },
         message,
         remedy: format!(
-            "read the output of the instances that `registryctl instances {service}` shows as failing, as with `registryctl \
-             logs {service}`; if a deploy caused this, run `registryctl rollback {service}`"
+            "read the output of the instances that `{instances}` shows as failing, as with `{logs}`; if a deploy caused \
+             this, run `{rollback}`",
+            instances = command!("registryctl instances {}", service),
+            logs = command!("registryctl logs {}", service),
+            rollback = command!("registryctl rollback {}", service),
         ),
     })
 }

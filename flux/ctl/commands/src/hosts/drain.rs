@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use flux_client::tables::{RowWrite, Table};
 use flux_client::{Code, Error, Instance, ParticipantState, Role, Status, WriteOptions};
+use flux_input::command;
 use flux_records::drain::HostDrain;
 use flux_records::{FloatingAddress, host_of_url};
 use flux_session::flags::instance::Reason;
@@ -73,8 +74,9 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Drain) -> Result<(), 
     wait.until(async || Box::pin(duties(wait.session, host, flags.force)).await).await?;
     warn_if_silent(session, &host.name).await;
     let text = format!(
-        "{0} is drained, and can be stopped; `registryctl hosts resume {0}` undoes that\n",
-        host.name
+        "{} is drained, and can be stopped; `{resume}` undoes that\n",
+        host.name,
+        resume = command!("registryctl hosts resume {}", host.name),
     );
     session.print(&if session.output.json {
         line(&json!({"name": host.name, "state": "drained"}))
@@ -263,9 +265,10 @@ async fn duties(session: &Session<'_>, host: &wire::Host, is_forced: bool) -> Lo
             return Ok(Err(match state.is_served() {
                 true => format!("the --on-takeover of {address} on {holder}"),
                 false => format!(
-                    "the --on-takeover of {address}, which fails on {holder}; see `journalctl -t flux-takeover` there, or move \
-                     the address on with `registryctl hosts resume {}` and `registryctl hosts drain {holder}`",
-                    host.name
+                    "the --on-takeover of {address}, which fails on {holder}; see `journalctl -t flux-takeover` there, or \
+                     move the address on with `{resume}` and `{drain}`",
+                    resume = command!("registryctl hosts resume {}", host.name),
+                    drain = command!("registryctl hosts drain {}", holder),
                 ),
             }));
         }

@@ -6,6 +6,7 @@ use clap::Args;
 use flux_client::internal::is_retiring;
 use flux_client::tables::{RowWrite, Table};
 use flux_client::{Code, Deploy, DeployOutcome, ParticipantState, Status};
+use flux_input::command;
 use flux_records::drain::{DrainState, HostDrain};
 use flux_session::flags::instance::Reason;
 use flux_session::flags::values::duration;
@@ -100,9 +101,9 @@ async fn name_missed_releases(session: &Session<'_>, host: &wire::Host, drain: &
         };
         if let Some(Deploy { to_version: version, .. }) = last.filter(is_missed) {
             session.log(&format!(
-                "{} has missed the deploy of {service} {version}; if it lacks the files, run `registryctl deploy {service} \
-                 {version} --upload DIRECTORY` again",
-                host.name
+                "{} has missed the deploy of {service} {version}; if it lacks the files, run `{deploy}` again",
+                host.name,
+                deploy = command!("registryctl deploy {} {} --upload DIRECTORY", service, version),
             ));
         }
     }

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use flux_client::{Answer, OperationResult, Transaction, VALUE_BYTES_MAX};
+use flux_input::command;
 use flux_session::output::console::printable;
 use flux_session::output::line;
 use flux_session::registry::keys::{failed, warn_of_slash};
@@ -139,7 +140,10 @@ async fn value(session: &Session<'_>, what: &Put) -> Result<Vec<u8>, CliError> {
     match value.to_str().and_then(|value| value.strip_prefix('@')).filter(|path| Path::new(path).is_file()) {
         Some(path) => Err(CliError::Usage {
             what: format!("the value @{path} may mean the file {path}"),
-            hint: format!("give `--file {path}` for its contents, or pass the text on standard input with -"),
+            hint: format!(
+                "give `{file}` for its contents, or pass the text on standard input with -",
+                file = command!("--file {}", path),
+            ),
         }),
         None => Ok(value.as_bytes().to_vec()),
     }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{ArgGroup, Args};
 use flux_client::tables::TableOutcome;
 use flux_client::{Client, Code, RouteInfo, RoutesChange, RoutesChanged};
+use flux_input::command;
 use flux_input::file::{self, Streams};
 use flux_routes::{GivenRoute, RoutesFile, StoredRoute};
 use flux_session::files::out_file::blocking;
@@ -147,7 +148,10 @@ impl ChangeFlags {
     ) -> Result<StoredRoute, CliError> {
         let new = given.applied_to(service, old, self.allow_public).map_err(|problem| CliError::Refused {
             what: format!("the new options do not fit the stored route {}: {problem}", old.name()),
-            hint: format!("edit the output of `registryctl routes {service} -o json`, and give it as --routes-file without --add"),
+            hint: format!(
+                "edit the output of `{routes}`, and give it as --routes-file without --add",
+                routes = command!("registryctl routes {} -o json", service),
+            ),
         })?;
         let kept = new.options_beyond(Some(&given.route));
         if !kept.is_empty() {
@@ -269,8 +273,10 @@ impl Change<'_> {
     ) -> Result<(), CliError> {
         let failure = format!("the routes of {} are stored, but not served everywhere", self.service);
         if !outcome.failed.is_empty() {
-            let hint =
-                format!("`registryctl routes {}` shows each route's state at each balancer", self.service);
+            let hint = format!(
+                "`{routes}` shows each route's state at each balancer",
+                routes = command!("registryctl routes {}", self.service),
+            );
             return Err(CliError::Refused { what: format!("{failure}: {outcome}"), hint });
         }
         barriers::require_confirmed(session, &failure, deadline, &outcome.report)?;

@@ -1,6 +1,7 @@
 //! Restores the service settings of a backup.
 
 use flux_client::{Code, ServiceSettings, SettingsChange};
+use flux_input::command;
 use flux_records::calls::CallsChange;
 use flux_session::CliError;
 
@@ -94,7 +95,8 @@ fn plan_settings(
     change.internal = (saved.internal && !was_internal && !stays_public).then_some(true);
     if was_internal && !saved.internal && !is_kept {
         job.log(&format!(
-            "{service} stays internal; `registryctl service set {service} --internal=false` ends that"
+            "{service} stays internal; `{set}` ends that",
+            set = command!("registryctl service set {} --internal=false", service),
         ));
     }
     let values =

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::Args;
 use flux_client::internal::TokenSource;
 use flux_commands::snapshot::{self, BackupFile};
+use flux_input::command;
 use flux_session::files::out_file::blocking;
 use flux_session::host::layout::{self, Layout};
 use flux_session::output::time;
@@ -205,7 +206,10 @@ impl Restore {
         }
         Err(CliError::Refused {
             what: format!("{} has services, and the invitation lacks that role", self.name),
-            hint: format!("use `registryctl invite --roles {}`", self.host().roles.join(",")),
+            hint: format!(
+                "use `{invite}`",
+                invite = command!("registryctl invite --roles {}", self.host().roles.join(",")),
+            ),
         })
     }
 

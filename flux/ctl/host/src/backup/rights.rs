@@ -1,6 +1,7 @@
 //! Keeps a host that restores a backup within the roles and limits of the host that made it. The registry narrows them,
 //! and this module refuses the cases in which it cannot.
 
+use flux_input::command;
 use flux_session::{CliError, Session};
 use proto::registry::v1 as wire;
 
@@ -89,8 +90,10 @@ fn invite_flags(host: &wire::Host) -> String {
     let mut roles = host.roles.clone();
     roles.sort();
     let mut flags = format!("--roles {}", roles.join(","));
-    for (flag, limits) in [("--service", &host.services), ("--route", &host.routes)] {
-        flags.extend((!limits.is_empty()).then(|| format!(" {flag} '{}'", limits.join(","))));
+    for (flag, limits) in [("service", &host.services), ("route", &host.routes)] {
+        flags.extend(
+            (!limits.is_empty()).then(|| format!(" {}", command!("--{} {}", flag, limits.join(",")))),
+        );
     }
     flags
 }

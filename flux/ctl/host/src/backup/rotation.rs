@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use age::x25519::{Identity, Recipient};
 use clap::Subcommand;
+use flux_input::command;
 use flux_session::files::out_file::{OutFile, blocking};
 use flux_session::host::layout::{self, BACKUP_KEY, BACKUP_RECIPIENTS, Layout};
 use flux_session::output::line;
@@ -150,7 +151,8 @@ async fn reencrypt(
         return session.print(&line(&json!({"file": copy, "key_file": key_path})));
     }
     session.print(&format!(
-        "Copy both files to the new host, and give these flags to `registryctl join`:\n\n  --restore {copy} --backup-key {key_path}\n"
+        "Copy both files to the new host, and give these flags to `registryctl join`:\n\n  {}\n",
+        command!("--restore {} --backup-key {}", copy, key_path)
     ))
 }
 

@@ -6,6 +6,7 @@ use std::time::SystemTime;
 
 use clap::Args;
 use flux_client::internal::TokenSource;
+use flux_input::command;
 use flux_session::host::layout::{self, Layout};
 use flux_session::host::secret::{self, sha256};
 use flux_session::output::{line, time, unix_ms};
@@ -373,10 +374,12 @@ async fn report(session: &mut Session<'_>, layout: &Layout, record: &Record) -> 
         ),
         false => "To add a host, run `registryctl invite`.".to_owned(),
     };
+    let login =
+        command!("registryctl login --endpoints {} --ca-hash {} --token-file FILE", endpoint, ca_hash);
     session.print(&format!(
         "{} is the first host of the cluster. To work from another machine, create a token with\n\
          `registryctl token create NAME --grant admin`, save it in a file there, and run:\n\n  \
-         registryctl login --endpoints {endpoint} --ca-hash {ca_hash} --token-file FILE\n\n\
+         {login}\n\n\
          The web interface takes the same token: {url}\n\n{join}\n",
         record.name
     ))

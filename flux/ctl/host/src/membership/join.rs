@@ -9,6 +9,7 @@ use std::time::SystemTime;
 use clap::Args;
 use flux_client::internal::{Secret, TokenSource};
 use flux_client::{Error, ErrorKind};
+use flux_input::command;
 use flux_input::file::{self, Streams};
 use flux_session::host::layout::{self, Layout, connect, failed};
 use flux_session::host::pin::{Pinned, fetch_ca};
@@ -121,8 +122,8 @@ impl Joining<'_> {
         }
         if let Some(flag) = self.flags.conflict(&old) {
             let hint = format!(
-                "to change that, run `registryctl hosts remove {}`, and join with a new invitation",
-                old.name
+                "to change that, run `{remove}`, and join with a new invitation",
+                remove = command!("registryctl hosts remove {}", old.name),
             );
             return Err(CliError::Refused {
                 what: format!("this host has already joined, with {flag}"),
@@ -138,8 +139,8 @@ impl Joining<'_> {
         if !is_same {
             session.log(&format!(
                 "warning: the invitation is not used. To take its roles and limits, or to become a node again after a \
-                 recovery, first run `registryctl hosts remove {}`",
-                old.name
+                 recovery, first run `{remove}`",
+                remove = command!("registryctl hosts remove {}", old.name),
             ));
         }
         start::start(session, self.layout, changes, &old).await?;

@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::Args;
 use flux_client::ErrorKind;
 use flux_commands::{cluster, hosts};
+use flux_input::command;
 use flux_session::host::layout::{self, Layout, failed};
 use flux_session::output::line;
 use flux_session::{CliError, Session};
@@ -261,8 +262,9 @@ async fn remove_lost_hosts(session: &mut Session<'_>, keeps: bool) -> Result<Vec
     {
         if keeps {
             session.log(&format!(
-                "{0} stays without a node; `registryctl hosts remove {0}` retires it",
-                host.name
+                "{} stays without a node; `{remove}` retires it",
+                host.name,
+                remove = command!("registryctl hosts remove {}", host.name),
             ));
             continue;
         }

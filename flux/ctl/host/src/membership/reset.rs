@@ -9,6 +9,7 @@ use std::{fs, io};
 use clap::Args;
 use flux_client::{ErrorKind, Member, Role};
 use flux_commands::{cluster, hosts};
+use flux_input::command;
 use flux_session::host::layout::{self, BACKUP_KEY, Layout, failed};
 use flux_session::output::{line, unix_ms};
 use flux_session::{CliError, Session};
@@ -209,8 +210,8 @@ fn cannot_leave(
         return Err(CliError::Exit(code));
     }
     session.log(&format!(
-        "warning: if the cluster still lists this host, run `registryctl hosts remove {}` on a node",
-        record.name
+        "warning: if the cluster still lists this host, run `{remove}` on a node",
+        remove = command!("registryctl hosts remove {}", record.name),
     ));
     Ok(())
 }

@@ -13,6 +13,7 @@ use std::time::Duration;
 use clap::Args;
 use flux_client::Member;
 use flux_client::internal::TokenSource;
+use flux_input::command;
 use flux_records::Table;
 use flux_session::host::layout::{self, Layout, failed};
 use flux_session::host::secret;
@@ -156,8 +157,8 @@ async fn move_host(
     let members = Box::pin(await_cluster(session, layout, changes, flags, &new)).await?;
     if members.len() == 1 && new.has(NODE) {
         session.log(&format!(
-            "the only node has moved: run `registryctl hosts address --nodes {}` on any other host, and repeat each login",
-            new.address
+            "the only node has moved: run `{address}` on any other host, and repeat each login",
+            address = command!("registryctl hosts address --nodes {}", new.address),
         ));
     }
     Ok((new, true))
@@ -255,8 +256,9 @@ fn move_files(
         for path in paths {
             if layout.read(&path)?.is_some_and(|text| moved(&text, false) != text) {
                 session.log(&format!(
-                    "warning: {} still names the old address; to change that, repeat `registryctl install {name}`",
-                    layout.shown(&path)
+                    "warning: {} still names the old address; to change that, repeat `{install}`",
+                    layout.shown(&path),
+                    install = command!("registryctl install {}", name),
                 ));
             }
         }

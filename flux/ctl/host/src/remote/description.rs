@@ -1,5 +1,6 @@
 //! The output of `describe`: a service's `install` command, as a shell reads it.
 
+use flux_input::shell;
 use flux_session::{CliError, Session};
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +45,7 @@ impl Description {
             words.extend(self.command.iter().map(String::as_str));
         }
         let comments: String = comments.iter().map(|text| format!("# {text}\n")).collect();
-        format!("{comments}{}\n", shell_line(&words))
+        format!("{comments}{}\n", shell::line(&words))
     }
 }
 
@@ -80,17 +81,4 @@ fn merged(all: &[(&str, Description)], is_everywhere: bool) -> String {
         description.text(Some(&on))
     };
     Vec::from_iter(groups.iter().map(text)).join("\n")
-}
-
-/// Joins `words` so that a POSIX shell splits them again.
-pub(crate) fn shell_line(words: &[impl AsRef<str>]) -> String {
-    let quote = |word: &str| {
-        let is_plain = word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-+:,@=%".contains(&byte));
-        if is_plain && !word.is_empty() && !word.starts_with('=') {
-            word.to_owned()
-        } else {
-            format!("'{}'", word.replace('\'', r"'\''"))
-        }
-    };
-    Vec::from_iter(words.iter().map(|word| quote(word.as_ref()))).join(" ")
 }

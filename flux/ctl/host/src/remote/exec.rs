@@ -4,6 +4,7 @@ use std::io::{self, IsTerminal};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use flux_input::command;
 use flux_session::ssh::SSH_FAILED;
 use flux_session::{CliError, Session};
 use proto::registry::v1 as wire;
@@ -27,8 +28,10 @@ pub(super) async fn run(session: &Session<'_>, host: &wire::Host, words: &[Strin
     match status.code().unwrap_or(SSH_FAILED) {
         0 => Ok(()),
         SSH_FAILED => {
-            session
-                .log(&format!("`ssh {destination}` has failed, or the command has exited with {SSH_FAILED}"));
+            session.log(&format!(
+                "`{ssh}` has failed, or the command has exited with {SSH_FAILED}",
+                ssh = command!("ssh {}", destination),
+            ));
             Err(CliError::Exit(u8::MAX))
         }
         code => Err(CliError::Exit(u8::try_from(code).unwrap_or(1))),

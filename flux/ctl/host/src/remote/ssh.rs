@@ -4,6 +4,7 @@ use std::io;
 use std::process::Stdio;
 use std::time::Duration;
 
+use flux_input::command;
 use flux_session::ssh::{self, SSH_FAILED};
 use flux_session::{CliError, Session};
 use proto::registry::v1 as wire;
@@ -224,11 +225,19 @@ impl Connection {
                 what: format!("cannot reach {host} over SSH; no host was changed"),
                 hint: match self.scope {
                     Scope::Everything => {
-                        format!("check that `ssh {destination}` works, or name the other hosts in --on")
+                        format!(
+                            "check that `{ssh}` works, or name the other hosts in --on",
+                            ssh = command!("ssh {}", destination),
+                        )
                     }
-                    Scope::Setup => format!("check that `ssh {destination}` works, and repeat the command"),
+                    Scope::Setup => format!(
+                        "check that `{ssh}` works, and repeat the command",
+                        ssh = command!("ssh {}", destination),
+                    ),
                     Scope::Uploads => format!(
-                        "check that `ssh {destination}` works, or name the other hosts in --on; a dead host is skipped after `registryctl hosts drain {host}`"
+                        "check that `{ssh}` works, or name the other hosts in --on; a dead host is skipped after `{drain}`",
+                        ssh = command!("ssh {}", destination),
+                        drain = command!("registryctl hosts drain {}", host),
                     ),
                 },
             },
@@ -250,8 +259,9 @@ impl Connection {
                     "cannot use {host}, where `registryctl over-ssh` exits with {code}; no host was changed"
                 ),
                 hint: format!(
-                    "`ssh {destination}` must reach that host, as root or as a user with sudo that needs no password, and the host \
-                     needs the package of flux 0.1.4 or later"
+                    "`{ssh}` must reach that host, as root or as a user with sudo that needs no password, and the host \
+                     needs the package of flux 0.1.4 or later",
+                    ssh = command!("ssh {}", destination),
                 ),
             },
             Some(0) => CliError::Other(format!("the exchange with {host} has failed: {error}")),

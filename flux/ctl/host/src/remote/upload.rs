@@ -3,6 +3,7 @@
 use std::io::{self, Seek};
 use std::path::{Path, PathBuf};
 
+use flux_input::command;
 use flux_session::registry::host_list;
 use flux_session::{CliError, Session};
 use proto::registry::v1 as wire;
@@ -38,7 +39,10 @@ pub(crate) async fn for_deploy(
         }));
     }
     if all.is_empty() {
-        let hint = format!("first run `registryctl install {service}` with --on all and --upload");
+        let hint = format!(
+            "first run `{install}` with --on all and --upload",
+            install = command!("registryctl install {}", service),
+        );
         return Err(CliError::NotFound { what: format!("no host runs {service}"), hint });
     }
     let states = host_list::states(session).await;
@@ -89,7 +93,10 @@ pub(super) async fn for_install(
     if !is_first && !has_current.contains(&true) {
         return Err(CliError::Refused {
             what: format!("the service's version is {version}, which none of these hosts has"),
-            hint: format!("add a host that has it to --on, or give --version {version} and its files"),
+            hint: format!(
+                "add a host that has it to --on, or give {} and its files",
+                command!("--version {}", version)
+            ),
         });
     }
     let mut packed = if is_first { Some(pack(session, directory, &flags.env_file).await?) } else { None };

@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use clap::Args;
+use flux_input::command;
 use flux_session::host::internal_listener::{
     Bridge, NOT_LISTENING_REMEDY, URL_VARIABLE, is_listening, parse_url, url_in,
 };
@@ -132,9 +133,9 @@ fn missing(record: &Record) -> CliError {
     let hint = match record.has_balancer() {
         true => "run `registryctl hosts internal`".to_owned(),
         false => format!(
-            "it has no balancer: run `registryctl hosts remove {}`, and join with `registryctl invite --roles {},internal`",
-            record.name,
-            record.roles.join(",")
+            "it has no balancer: run `{remove}`, and join with `{invite}`",
+            remove = command!("registryctl hosts remove {}", record.name),
+            invite = command!("registryctl invite --roles {},internal", record.roles.join(",")),
         ),
     };
     CliError::Refused { what: "this host has no internal listener".to_owned(), hint }

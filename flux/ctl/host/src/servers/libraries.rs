@@ -3,6 +3,7 @@
 
 use std::fs;
 
+use flux_input::command;
 use flux_session::host::layout::Layout;
 
 use crate::system::query::query;
@@ -56,7 +57,11 @@ pub(crate) async fn outdated_units(layout: &Layout) -> Vec<(String, String)> {
             && let Some(file) =
                 members(field("ControlGroup=")).lines().filter(|pid| *pid != main).find_map(replaced_file)
         {
-            add(&format!("a copy of {service}"), file, format!("run `registryctl restart {service}`"));
+            add(
+                &format!("a copy of {service}"),
+                file,
+                format!("run `{restart}`", restart = command!("registryctl restart {}", service)),
+            );
         }
     }
     found

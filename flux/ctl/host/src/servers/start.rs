@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use flux_client::{Client, Error, ParticipantState, Role, RouteState};
+use flux_input::shell;
 use flux_session::host::layout::{self, Layout};
 use flux_session::{CliError, Session};
 use tokio::time::{Instant, sleep};
@@ -212,7 +213,7 @@ pub(crate) fn describe(session: &Session<'_>, layout: &Layout, record: &Record) 
         if !layout.is_system && is_run {
             session.log(&format!(
                 "with --root, nothing is started; run: {program} --config {}",
-                layout.shown(config)
+                shell::word(&layout.shown(config))
             ));
         }
     }

@@ -1,5 +1,6 @@
 //! `install --dry-run`, which prints what the command would change on this host, and what would stay although it lacks that.
 
+use flux_input::shell;
 use flux_routes::StoredRoute;
 use flux_session::host::layout::failed;
 use flux_session::output::console::printable;
@@ -12,7 +13,6 @@ use super::definition::Definition;
 use super::routes::{self, REMOVAL};
 use super::run_flags::{Flag, flag_words};
 use super::unit::Files;
-use crate::remote::description::shell_line;
 use crate::remote::releases::Releases;
 use crate::system::units;
 
@@ -155,14 +155,14 @@ impl Definition {
 impl Differences {
     fn compare_definitions(&mut self, old: Option<&Definition>, new: &Definition) {
         let Some(old) = old else { return };
-        let text = |verb: &str, flag: &Flag| format!("{verb} {}", shell_line(&flag_words(flag)));
+        let text = |verb: &str, flag: &Flag| format!("{verb} {}", shell::line(&flag_words(flag)));
         self.changes.extend(old.lacked_by(new).map(|flag| text("remove", flag)));
         self.changes.extend(new.lacked_by(old).map(|flag| text("add", flag)));
         if old.command != new.command {
             self.changes.push(format!(
                 "change the command from `{}` to `{}`",
-                shell_line(&old.command),
-                shell_line(&new.command)
+                shell::line(&old.command),
+                shell::line(&new.command)
             ));
         }
     }

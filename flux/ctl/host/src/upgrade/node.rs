@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use flux_client::{Member, Role};
+use flux_input::command;
 use flux_session::host::layout::{Layout, NODE_CONFIG};
 use flux_session::{CliError, Session};
 use futures_util::future::join_all;
@@ -67,7 +68,7 @@ async fn check_settings(layout: &Layout) -> Result<(), CliError> {
         Err(error) => error.to_string(),
     };
     Err(CliError::Refused {
-        what: format!("`{PROGRAM} check {file}` fails: {why}"),
+        what: format!("`{check}` fails: {why}", check = command!("{} check {}", PROGRAM, file)),
         hint: "correct the file, and repeat the command; nothing was restarted".to_owned(),
     })
 }

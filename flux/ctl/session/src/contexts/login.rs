@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use flux_client::internal::{ADDRESS_VARIABLE, Sources};
+use flux_input::command;
 use serde_json::json;
 use tempfile::NamedTempFile;
 use tokio::time::timeout;
@@ -142,7 +143,7 @@ async fn read_hosts(
     }
     let (_, files) = first.ok_or_else(|| CliError::TimedOut {
         what: "cannot reach any host of --ssh".to_owned(),
-        hint: format!("check that `ssh {}` works", destinations[0]),
+        hint: format!("check that `{ssh}` works", ssh = command!("ssh {}", destinations[0])),
     })?;
     context.endpoints = files.endpoints;
     let ca = NamedTempFile::new().and_then(|mut file| file.write_all(files.ca_pem.as_bytes()).map(|()| file));

@@ -9,6 +9,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use flux_client::internal::{Sources, TokenSource};
+use flux_input::command;
 
 use crate::CliError;
 use crate::files::user_files::{self, write_file};
@@ -191,7 +192,8 @@ pub(super) fn no_context(name: &str) -> CliError {
     CliError::NotFound {
         what: format!("there is no context {name:?}"),
         hint: format!(
-            "create it with `registryctl login {name} --endpoints URL --ca-file FILE --token-file FILE`; `registryctl contexts` lists the others"
+            "create it with `{login}`; `registryctl contexts` lists the others",
+            login = command!("registryctl login {} --endpoints URL --ca-file FILE --token-file FILE", name),
         ),
     }
 }

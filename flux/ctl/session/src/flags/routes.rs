@@ -4,6 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 use flux_client::{Code, Error};
+use flux_input::command;
+use flux_input::shell;
 use flux_records::released_texts::RouteRefusal;
 use flux_routes::{Shorthand, StoredRoute};
 
@@ -82,7 +84,7 @@ pub fn command_for_options(service: &str, stored: &StoredRoute, wanted: &StoredR
     if let Some(policy) = wants.policies.first()
         && !has.policies.iter().any(|known| known.value == policy.value)
     {
-        flags.push(format!("--policy {}", policy.value));
+        flags.push(command!("--policy {}", policy.value));
     }
     if wants.rewrite.prefix.is_some() && has.rewrite.prefix != wants.rewrite.prefix {
         flags.push("--strip-prefix".to_owned());
@@ -98,10 +100,11 @@ pub fn command_for_options(service: &str, stored: &StoredRoute, wanted: &StoredR
     }
     // `--route` cannot name a route with several hosts or paths.
     let change = match stored.id() == wanted.id() {
-        true => format!("--route '{}' {}", wanted.id(), flags.join(" ")),
+        true => format!("{} {}", command!("--route {}", wanted.id()), flags.join(" ")),
         false => "--routes-file FILE".to_owned(),
     };
-    (!flags.is_empty()).then(|| format!("registryctl service set {service} --add {change}"))
+    (!flags.is_empty())
+        .then(|| shell::with_flags("registryctl service set", service, &format!("--add {change}")))
 }
 
 fn is_none(text: &str) -> bool {
@@ -124,7 +127,8 @@ pub fn refused(service: &str, error: Error, share: &str) -> CliError {
         }
         Code::Precondition if lifts_policy => {
             format!(
-                "give only the new routes with --add, repeat --policy, or edit the output of `registryctl routes {service} -o json` for --routes-file"
+                "give only the new routes with --add, repeat --policy, or edit the output of `{routes}` for --routes-file",
+                routes = command!("registryctl routes {} -o json", service),
             )
         }
         Code::Precondition => "`registryctl routes` lists the routes and their services".to_owned(),

@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use flux_client::internal::{Duplex, Tunnel};
+use flux_input::command;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
 use tempfile::TempDir;
@@ -88,8 +89,9 @@ impl SshTunnel {
             match login.master.peek() {
                 None => (login.began.elapsed() >= SLOW_LOGIN).then(|| format!("the SSH login to {destination} has not completed")),
                 Some(None) => Some(format!(
-                    "cannot log in to {destination}: {}; `ssh {destination}` must work without a prompt",
-                    messages.lines().last().unwrap_or("no response").trim_end_matches(['.', '\r'])
+                    "cannot log in to {destination}: {}; `{ssh}` must work without a prompt",
+                    messages.lines().last().unwrap_or("no response").trim_end_matches(['.', '\r']),
+                    ssh = command!("ssh {}", destination),
                 )),
                 Some(Some(_)) => messages
                     .contains("administratively prohibited")

@@ -2,6 +2,7 @@
 
 use std::{fmt, fs, io};
 
+use flux_input::command;
 use flux_session::CliError;
 use serde::{Deserialize, Serialize};
 
@@ -148,8 +149,10 @@ impl Unused {
             return Ok(());
         }
         let target = &self.volumes[0].target;
-        let what =
-            format!("{self}; if that is intended, add `--abandon-volume {target}` to `install` or `run`");
+        let what = format!(
+            "{self}; if that is intended, add `{abandon_volume}` to `install` or `run`",
+            abandon_volume = command!("--abandon-volume {}", target),
+        );
         Err(CliError::Refused { what, hint: String::new() })
     }
 }

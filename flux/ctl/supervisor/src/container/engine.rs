@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::rc::Rc;
 use std::time::Duration;
 
+use flux_input::shell;
 use flux_session::CliError;
 use tokio::process::Command;
 use tokio::time::timeout;
@@ -65,7 +66,11 @@ impl Engine {
     ) -> Result<String, CliError> {
         let arguments: Vec<String> = arguments.into_iter().map(|word| word.as_ref().to_owned()).collect();
         self.call(&arguments, CALL_TIMEOUT).await.map_err(|error| {
-            CliError::Other(format!("`{} {}` failed: {error}", self.program.display(), arguments.join(" ")))
+            CliError::Other(format!(
+                "`{} {}` failed: {error}",
+                self.program.display(),
+                shell::line(&arguments)
+            ))
         })
     }
 

@@ -6,6 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use flux_client::{Client, Error, Instance, SettingsChange};
+use flux_input::command;
 use flux_probe::{Definition, Kind};
 use flux_records::calls::PORT_HEADER;
 use flux_records::internal::{MARK_HISTORY_KEY, MARK_KEY, Mark, SUFFIX};
@@ -135,7 +136,10 @@ async fn address(
             let bridge = image.bridge().await.map_err(|why| format!("--uses: {why}; use another network"))?;
             address.set_ip(bridge.gateway.into());
             let network = image.words.network().unwrap_or("bridge");
-            remedy = format!("run `registryctl hosts internal --network {network}`");
+            remedy = format!(
+                "run `{internal}`",
+                internal = command!("registryctl hosts internal --network {}", network),
+            );
         }
         if !internal_listener::is_listening(address) {
             session.log(&format!("warning: --uses: nothing listens on {address}; {remedy}"));
@@ -195,16 +199,20 @@ pub(crate) async fn preview(session: &Session<'_>, services: &[String]) {
         if !instances.is_empty() && instances.iter().all(may_lack_http) {
             session.log(&format!(
                 "warning: {service} has only a TCP health check and no TCP port, so the program gets an HTTP address in \
-                 {}_URL; if {service} is not HTTP, run `registryctl service set {service} --internal --tcp-port PORT`, and \
-                 restart the program",
-                variable_prefix(service)
+                 {}_URL; if {service} is not HTTP, run `{set}`, and restart the program",
+                variable_prefix(service),
+                set = command!("registryctl service set {} --internal --tcp-port PORT", service),
             ));
         }
     }
 }
 
 fn warn_not_internal(session: &Session<'_>, service: &str) {
-    session.log(&format!("warning: {service} is not internal, so calls to it get 404; check the name, start it with --internal, or run `registryctl service set {service} --internal`, after which only routes that name it serve the public. If it then has a --tcp-port, restart this program"));
+    session.log(&format!(
+        "warning: {service} is not internal, so calls to it get 404; check the name, start it with --internal, or run \
+         `{set}`, after which only routes that name it serve the public. If it then has a --tcp-port, restart this program",
+        set = command!("registryctl service set {} --internal", service),
+    ));
 }
 
 async fn ask_registry(session: &Session<'_>, service: &str) -> Option<Reach> {

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use flux_input::command;
 use futures_util::{
     FutureExt,
     future::{self, Either},
@@ -472,8 +473,9 @@ fn shares_are_owned(catalog: &Catalog, service: &ServiceName) -> Error {
             losers.join(", ")
         ),
         _ => format!(
-            "a deploy owns the shares of {service}: end it with `registryctl promote {service}` or `registryctl rollback \
-             {service}`"
+            "a deploy owns the shares of {service}: end it with `{promote}` or `{rollback}`",
+            promote = command!("registryctl promote {}", service),
+            rollback = command!("registryctl rollback {}", service),
         ),
     })
 }

@@ -2,6 +2,7 @@
 
 use std::{fs, net::IpAddr, path::Path};
 
+use flux_input::command;
 use proto::registry::v1 as pb;
 use registry_catalog::{
     Catalog, Invalid, ROOT, TokenHash,
@@ -233,8 +234,9 @@ pub(super) fn admit(
             continue;
         }
         return Err(refused(format!(
-            "the cluster already has the host {old_name} at {old_address}: give another --name and --address, or first \
-             run `registryctl hosts remove {old_name}` on another host"
+            "the cluster already has the host {old_name} at {old_address}: give another --name and --address, or first run \
+             `{remove}` on another host",
+            remove = command!("registryctl hosts remove {}", old_name),
         )));
     }
     let token = TokenHash::from_hex(&new.token_sha256)?;

@@ -1,5 +1,6 @@
 //! Keeps a host that restores a backup within the roles and limits of the host that made it.
 
+use flux_input::command;
 use proto::registry::v1 as pb;
 use registry_catalog::Role;
 
@@ -22,10 +23,9 @@ pub(super) fn narrow(host: &mut pb::Host, former: &pb::Host) -> Result<(), Error
     let roles: Vec<String> = host.roles.iter().filter_map(common).collect();
     if roles.is_empty() {
         return Err(refused(format!(
-            "the invitation allows only the roles {}, and the backup's host had none of them: use `registryctl invite \
-             --roles {}`",
+            "the invitation allows only the roles {}, and the backup's host had none of them: use `{invite}`",
             host.roles.join(", "),
-            former.roles.join(",")
+            invite = command!("registryctl invite --roles {}", former.roles.join(",")),
         )));
     }
     host.roles = roles;

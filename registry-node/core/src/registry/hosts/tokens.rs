@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use flux_input::command;
 use proto::registry::v1 as pb;
 use registry_catalog::{
     Catalog, Command, Grant, Grants, Invalid, Outcome, Refusal, Role, Scope, ServiceName,
@@ -215,9 +216,9 @@ fn further_grants(
                 continue;
             }
             return Err(refused(format!(
-                "host {} has limits, and may not open a port on every host: first run `registryctl service set {} \
-                 --internal --tcp-port {port}` as an operator",
-                host.name, request.service
+                "host {} has limits, and may not open a port on every host: first run `{set}` as an operator",
+                host.name,
+                set = command!("registryctl service set {} --internal --tcp-port {}", request.service, port),
             )));
         }
         if !matches!((grant.role, &grant.scope), (Role::Read, _) | (Role::Balance, Scope::Service(_))) {

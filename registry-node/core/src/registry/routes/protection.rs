@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use flux_input::shell;
 use flux_records::released_texts::RouteRefusal;
 use flux_routes::{
     StoredRoute,
@@ -66,10 +67,8 @@ pub fn select_added<'a>(
         added.extend(removed.extract_if(.., |route| has_policy(&route.json)));
     }
     let skip = |route: &Route, why: &str, flags: &str| {
-        format!(
-            "the route {} is not added, because {why}; `registryctl service set {service} {flags}` can add it",
-            route.name
-        )
+        let set = shell::with_flags("registryctl service set", service.as_ref(), flags);
+        format!("the route {} is not added, because {why}; `{set}` can add it", route.name)
     };
     let mut skipped = Vec::from_iter(removed.iter().map(|route| skip(route, "it was removed", "--add")));
     // Leaving out one route can pass its requests to another new one.

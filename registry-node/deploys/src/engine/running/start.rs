@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use flux_input::command;
 use flux_records::follow::{CopyState, TaskKind, TaskState};
 use registry_catalog::deploys::{AssignedTask, StartStep};
 
@@ -118,8 +119,8 @@ fn prepare(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, began:
         }
         if let Some((host, _)) = fleet.missing().into_iter().find(|it| it.1.before_deploy && !it.1.fixed) {
             return Next::WaitFor(format!(
-                "{host}, which has --before-deploy: start it, or run `registryctl uninstall {} --host {host}`",
-                rows.service
+                "{host}, which has --before-deploy: start it, or run `{uninstall}`",
+                uninstall = command!("registryctl uninstall {} --host {}", rows.service, host),
             ));
         }
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use flux_input::command;
 use flux_records::follow::TaskKind;
 use registry_catalog::{
     Catalog, LEVEL_8, Provenance, Status,
@@ -84,12 +85,13 @@ impl ServiceDeploys {
         let (service, Some(obstacle)) = (&self.service, self.obstacle(fleet)) else { return Ok(()) };
         Err(match self.running() {
             Some(_) => format!(
-                "{obstacle} has not ended: wait with --queue or `registryctl deploys {service} --wait`, or end it with \
-                 `registryctl rollback {service}`"
+                "{obstacle} has not ended: wait with --queue or `{deploys}`, or end it with `{rollback}`",
+                deploys = command!("registryctl deploys {} --wait", service),
+                rollback = command!("registryctl rollback {}", service),
             ),
             None if self.running_command(fleet, 0).is_some() => format!(
-                "{obstacle} has not ended: wait for it, as with --queue, or stop it with `registryctl rollback {service} \
-                 --abort-command`"
+                "{obstacle} has not ended: wait for it, as with --queue, or stop it with `{rollback}`",
+                rollback = command!("registryctl rollback {} --abort-command", service),
             ),
             None => format!("{obstacle} has not ended: wait for it, as with --queue"),
         })
@@ -159,8 +161,9 @@ impl ServiceDeploys {
         let has_shares = catalog.settings().get(service).is_some_and(|settings| !settings.traffic.is_empty());
         if has_shares && self.versions.shares().is_none() {
             return Err(format!(
-                "the shares of {service} are set by hand: stop the versions that you no longer need, and remove the \
-                 shares with `registryctl service set {service} --traffic none`"
+                "the shares of {service} are set by hand: stop the versions that you no longer need, and remove the shares \
+                 with `{set}`",
+                set = command!("registryctl service set {} --traffic none", service),
             ));
         }
         // A version that is only starting, or in maintenance, is replaced with the same care as one that is up.

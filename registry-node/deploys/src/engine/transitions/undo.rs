@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use flux_input::command;
 use registry_catalog::{Provenance, deploys::DeployOutcome};
 
 use super::{ServiceDeploys, actor};
@@ -129,8 +130,8 @@ impl ServiceDeploys {
         if !known.contains(version) {
             let (service, names) = (&self.service, known.into_iter().collect::<Vec<_>>().join(", "));
             return Err(format!(
-                "{version} is not an earlier version of {service} ({names}): deploy it with `registryctl deploy {service} \
-                 {version}`"
+                "{version} is not an earlier version of {service} ({names}): deploy it with `{deploy}`",
+                deploy = command!("registryctl deploy {} {}", service, version),
             ));
         }
         self.start_return(fleet, &deploy, version, cause)
@@ -156,9 +157,9 @@ impl ServiceDeploys {
         if self.running().is_some_and(|running| running.outcome.is_some()) {
             let service = &self.service;
             return Err(format!(
-                "deploy {} of {service} is stopping its losing version: roll back once `registryctl deploys {service} \
-                 --wait` returns",
-                undone.id
+                "deploy {} of {service} is stopping its losing version: roll back once `{deploys}` returns",
+                undone.id,
+                deploys = command!("registryctl deploys {} --wait", service),
             ));
         }
         let plan = DeployPlan { steps: vec![100], hold_ms: 0, pin: false, ..DeployPlan::default() };

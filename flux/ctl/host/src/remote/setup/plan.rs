@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use flux_input::command;
 use flux_session::CliError;
 use flux_session::contexts::Context;
 use flux_session::registry::host_list::has_role;
@@ -123,7 +124,8 @@ fn founder(machines: &[(String, Survey)], context: Option<&Context>) -> Result<u
         return Err(CliError::Refused {
             what: format!("the context {name} has a cluster, but no node of that cluster responds"),
             hint: format!(
-                "{remedy}; for a new cluster, give --context with a new name, or first run `registryctl logout {name}`"
+                "{remedy}; for a new cluster, give --context with a new name, or first run `{logout}`",
+                logout = command!("registryctl logout {}", name),
             ),
         });
     }
@@ -168,8 +170,9 @@ fn wiped(destination: &str, wire::Host { name, address, .. }: &wire::Host) -> Cl
             "{destination} would take the place of the host {name} at {address}, but lacks its files"
         ),
         hint: format!(
-            "if that host is lost for good, run `registryctl hosts remove {name}` and repeat this command; otherwise give the new \
-             machine a host name and an address of its own"
+            "if that host is lost for good, run `{remove}` and repeat this command; otherwise give the new machine a host \
+             name and an address of its own",
+            remove = command!("registryctl hosts remove {}", name),
         ),
     }
 }
