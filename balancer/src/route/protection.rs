@@ -4,12 +4,12 @@ use std::slice;
 
 use http::Method;
 
-use super::matcher::{Lookup, Matcher};
+use super::matcher::{Lookup, Matcher, without_decoration};
 use super::{Action, MatchInput, Routes, path};
 
 impl Routes {
-    /// Whether a request that matches the route `found` could avoid a policy. An endpoint may ignore case or a trailing
-    /// slash, keep dot segments, or handle HEAD as GET.
+    /// Whether a request that matches the route `found` could avoid a policy. An endpoint may ignore case, a trailing
+    /// slash or a decoration such as a format suffix, keep dot segments, or handle HEAD as GET.
     pub(super) fn avoids_policy(
         &self,
         file: &Matcher,
@@ -22,9 +22,16 @@ impl Routes {
         let as_get = (*input.method == Method::HEAD).then_some(MatchInput { method: &Method::GET, ..*input });
         let unresolved = path::unresolved(path);
         let mut paths = read.others.iter().chain(&unresolved).map(String::as_str).chain([&*read.normal]);
-        paths.any(|path| {
+        let is_protected = |path: &str| {
             let path = Lookup { path, lenient: Some(&is_stricter) };
             as_get.iter().chain([input]).any(|input| self.look_up(file, path, input).is_some_and(is_stricter))
+        };
+        let own_paths = self.rules(found).map_or(&[][..], |rules| &rules.paths);
+        let is_own = |path: &str| own_paths.is_empty() || own_paths.iter().any(|rule| rule.matches(path));
+        paths.any(|path| {
+            // A route that matches only with the decoration, such as one for `/admin.css`, publishes that path on purpose.
+            is_protected(path)
+                || without_decoration(path).iter().any(|bare| is_own(bare) && is_protected(bare))
         })
     }
 

@@ -242,6 +242,7 @@ async fn other_spellings_of_a_protected_path_are_refused() {
         {"match": {"path": ["/admin", "/büro", {"exact": "/one"}, {"regex": "/u/[0-9]+"}, "/old/*"]}, "policy": "office"},
         {"match": {"path": "/report", "method": "GET"}, "policy": "office"},
         {"match": {"path": ["/", "/admin/open"]}},
+        {"match": {"path": ["/admin.css", {"exact": "/admin.js"}]}},
         {"match": {"host": "open.test"}},
     ]);
     let mut routes = routes.as_array().unwrap().clone();
@@ -258,7 +259,18 @@ async fn other_spellings_of_a_protected_path_are_refused() {
             (403, "/admin/X /x/../admin /one /old/x"),
             (400, "/Admin /%41DMIN/x /admin/../x /Admin/%2e%2e/x /admin/../admin/open /Admin;x /Old/x"),
             (400, "/one/ /ONE /U/1 /u/1/ /B%C3%9CRO"),
+            (
+                400,
+                "/admin.json /Admin.JSON/ /admin%2Ejson /admin. /admin.tar.gz /admin.json;x /one.xml /u/1.json",
+            ),
+            (400, "/index.php/admin/users /INDEX.PHP/one.json /admin.php/users /report.csv"),
+            (400, "/admin%20 /%09admin/x /admin%C2%A0 /admin%20.json /one.json%20 /admin%3Fx /one%23"),
             (200, "/Administrator /X/../y /admin/open/X /one/two"),
+            (
+                200,
+                "/administrators /administrators.json /admin-guide.pdf /.admin /x/admin.json /one/two.json",
+            ),
+            (200, "/admin.css /admin.js /admin/open/a.json /admin.v2/x /index.php/shop /admin%20guide"),
         ] {
             for path in paths.split(' ') {
                 assert_eq!(site::get(&lb, path, &[]).await.status, want, "{path} with {source}");

@@ -24,7 +24,7 @@ mod index;
 mod spelling;
 
 pub use index::{Index, Lookup};
-pub use spelling::protected;
+pub use spelling::{protected, without_decoration};
 
 #[cfg(test)]
 mod tests;

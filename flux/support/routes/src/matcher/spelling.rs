@@ -1,6 +1,7 @@
 //! The other spellings of a protected path.
 //!
-//! Express, ASP.NET and others ignore case and a trailing slash, so `/Admin/` reaches the handler of `/admin`.
+//! Express, ASP.NET and others ignore case and a trailing slash, so `/Admin/` reaches the handler of `/admin`. Other
+//! frameworks ignore a [decoration](without_decoration) of the path.
 
 use std::borrow::Cow;
 
@@ -35,6 +36,78 @@ pub fn protected(rules: &Rules) -> Rules {
         is_protected: true,
         ..rules.clone()
     }
+}
+
+/// Returns the other paths for which a framework may take the normalised `path`. Most paths have none.
+///
+/// | Decoration | Example for `/admin` | Ignored by |
+/// |---|---|---|
+/// | A format suffix | `/admin.json`, `/admin.` | Rails, Django REST framework, Spring before 5.3 |
+/// | The name of a script | `/index.php/admin`, `/admin.php/` | Laravel, Symfony, Apache's MultiViews |
+/// | White space around a segment | `/admin%20` | Spring before 5, Windows |
+/// | An encoded query or fragment | `/admin%3F` | Servers that decode a path and then parse it again |
+pub fn without_decoration(path: &str) -> Vec<Cow<'_, str>> {
+    let mut paths = Vec::new();
+    if !path.contains(['.', '%']) {
+        return paths;
+    }
+    let bare = trimmed(path);
+    for other in without_script(&bare) {
+        paths.extend(without_suffix(&other).map(|stem| Cow::Owned(stem.to_owned())));
+        paths.push(Cow::Owned(other));
+    }
+    match bare {
+        Cow::Borrowed(bare) => paths.extend(without_suffix(bare).map(Cow::Borrowed)),
+        Cow::Owned(bare) => {
+            paths.extend(without_suffix(&bare).map(|stem| trimmed(stem).into_owned().into()));
+            paths.push(Cow::Owned(bare));
+        }
+    }
+    paths
+}
+
+/// Removes an encoded query or fragment, and the encoded white space and control characters around each segment.
+fn trimmed(path: &str) -> Cow<'_, str> {
+    if !path.contains('%') {
+        return Cow::Borrowed(path);
+    }
+    // 0x85 and 0xA0 are white space in Latin-1, and follow 0xC2 in UTF-8.
+    let is_blank = |code: &str| {
+        let byte = code.strip_prefix('%').and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        matches!(byte, Some(0..=0x20 | 0x85 | 0xA0 | 0xC2))
+    };
+    let end = ["%3F", "%23"].iter().filter_map(|mark| path.find(mark)).min().unwrap_or(path.len());
+    let segments = path[..end].split('/').map(|mut segment| {
+        while let Some((_, rest)) = segment.split_at_checked(3).filter(|(code, _)| is_blank(code)) {
+            segment = rest;
+        }
+        while let Some((rest, _)) =
+            segment.split_at_checked(segment.len().saturating_sub(3)).filter(|(_, code)| is_blank(code))
+        {
+            segment = rest;
+        }
+        segment
+    });
+    Cow::Owned(segments.collect::<Vec<_>>().join("/"))
+}
+
+/// Returns `path` without the first PHP script that more segments follow, and with that script's name alone.
+fn without_script(path: &str) -> impl Iterator<Item = String> {
+    const MARK: &[u8] = b".php/";
+    let dot = path.as_bytes().windows(MARK.len()).position(|text| text.eq_ignore_ascii_case(MARK));
+    dot.into_iter().flat_map(move |dot| {
+        let (script, rest) = (&path[..dot], &path[dot + MARK.len()..]);
+        let directory = script.rsplit_once('/').map_or("", |(directory, _)| directory);
+        [format!("{directory}/{rest}"), format!("{script}/{rest}")]
+    })
+}
+
+/// Returns `path` up to the first and up to the last dot of its last segment. A name such as `.env` has no suffix.
+fn without_suffix(path: &str) -> impl Iterator<Item = &str> {
+    let path = path.trim_end_matches('/');
+    let name_at = path.rfind('/').map_or(0, |slash| slash + 1);
+    let mut dots = path[name_at..].match_indices('.').map(|(at, _)| at).filter(|at| *at > 0);
+    [dots.next(), dots.next_back()].into_iter().flatten().map(move |at| &path[..name_at + at])
 }
 
 /// A path condition that ignores case and a trailing slash.
