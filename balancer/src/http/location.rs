@@ -1,7 +1,9 @@
-//! Translates an endpoint's `Location` header back to the host and path that clients use.
+//! Translates an endpoint's `Location` header back to the scheme, host and path that clients use.
 //!
 //! An endpoint sees a rewritten request: the route may replace a prefix or the host, and the path of the instance's URL
 //! is prepended. A location that is already correct, because the endpoint knows its public address, is left alone.
+//!
+//! Many servers believe `X-Forwarded-Proto` only from loopback, and so redirect a client of HTTPS to `http://`.
 
 use balancer_http1::{Name, Request};
 use http::Method;
@@ -14,10 +16,39 @@ use crate::route::{MatchInput, Source};
 
 /// Rewrites `Location` in `head`, the response to `request`, if necessary.
 pub fn rewrite(context: &RequestContext, request: &Request, head: &mut impl FieldSink) {
-    let location = head.values("location").next().and_then(|v| std::str::from_utf8(v).ok());
-    if let Some(public) = location.and_then(|location| translate(context, request, location)) {
+    let route = context.route();
+    if route.rewrite.location == LocationMode::Never || route.response.drops(b"location") {
+        return;
+    }
+    if let Some(public) = location_in(head).and_then(|location| translate(context, request, location)) {
         head.set("location", public.as_bytes());
     }
+    keep_https(context, request, head);
+}
+
+/// Gives `Location` in `head` the scheme `https`, if it would take a client of HTTPS to plain HTTP on the same host.
+pub fn keep_https(context: &RequestContext, request: &Request, head: &mut impl FieldSink) {
+    if context.scheme == "https"
+        && !context.is_internal
+        && let Some(secure) = location_in(head).and_then(|location| with_https(request, location))
+    {
+        head.set("location", secure.as_bytes());
+    }
+}
+
+fn location_in(head: &impl FieldSink) -> Option<&str> {
+    std::str::from_utf8(head.values("location").next()?).ok()
+}
+
+fn with_https(request: &Request, location: &str) -> Option<String> {
+    let url = Url::parse(location).filter(|url| url.scheme.eq_ignore_ascii_case("http:"))?;
+    let target = url.authority?;
+    // A trusted proxy that replaces `Host` reports the client's.
+    let host = std::str::from_utf8(request.fields.first(Name::XForwardedHost).or(request.host())?).ok()?;
+    // A server may lose the port. Any other port that it names belongs to another listener, which may have no TLS.
+    let is_same_host = is_same_authority(target, host)
+        || host.rsplit_once(':').is_some_and(|(name, _)| is_same_authority(target, name));
+    is_same_host.then(|| format!("https://{host}{}{}", url.path, url.suffix))
 }
 
 fn translate(context: &RequestContext, request: &Request, location: &str) -> Option<String> {
@@ -26,7 +57,7 @@ fn translate(context: &RequestContext, request: &Request, location: &str) -> Opt
     let is_rewritten = rewrite.prefix.is_some() || rewrite.host.is_some() || !base_path.is_empty();
     // An internal call may need another scheme, even if its host and path are unchanged.
     let may_differ = is_rewritten || context.is_internal;
-    if !may_differ || rewrite.location == LocationMode::Never || route.response.drops(b"location") {
+    if !may_differ {
         return None;
     }
     let url = Url::parse(location)?;

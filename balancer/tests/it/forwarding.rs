@@ -163,6 +163,47 @@ async fn redirects_get_the_prefix_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn redirect_to_the_same_host_stays_on_https() {
+    let settings = "trustedProxies: [127.0.0.1]
+routes:
+- { service: web }
+- { match: { path: /shop }, service: web, rewrite: { stripPrefix: true, location: always } }
+- { match: { path: /never }, service: web, rewrite: { stripPrefix: true, location: never } }";
+    let (_registry, _backend, lb) = crate::site::start(settings).await;
+    for (url, public_host, location, want) in [
+        (
+            "https://a.test/reply",
+            "",
+            "http://a.test/items/?a=http://b#c",
+            "https://a.test/items/?a=http://b#c",
+        ),
+        ("https://a.test/reply", "", "HTTP://A.test:80", "https://a.test"),
+        ("https://a.test:8443/reply", "", "http://a.test:8443/x", "https://a.test:8443/x"),
+        ("https://a.test:8443/reply", "", "http://a.test/x", "https://a.test:8443/x"),
+        ("https://a.test/shop/reply", "", "http://a.test/x", "https://a.test/shop/x"),
+        ("https://inner/reply", "a.test", "http://a.test/x", "https://a.test/x"),
+        // These stay as they are.
+        ("https://inner/reply", "a.test", "http://inner/x", ""),
+        ("https://a.test/reply", "", "http://a.test:8080/x", ""),
+        ("https://a.test/reply", "", "http://a.test.example/x", ""),
+        ("https://a.test/reply", "", "/x", ""),
+        ("https://a.test/never/reply", "", "http://a.test/x", ""),
+        ("http://a.test/reply", "", "http://a.test/x", ""),
+    ] {
+        let uri: http::Uri = url.parse().unwrap();
+        let mut headers = vec![
+            ("host", uri.authority().unwrap().as_str()),
+            ("x-forwarded-proto", uri.scheme_str().unwrap()),
+            ("x-status", "307"),
+            ("x-reply-location", location),
+        ];
+        headers.extend((!public_host.is_empty()).then_some(("x-forwarded-host", public_host)));
+        let response = crate::site::get(&lb, uri.path(), &headers).await;
+        assert_eq!(response.header("location"), if want.is_empty() { location } else { want }, "{url}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn redirects_lose_the_path_of_the_instance_url() {
     let (registry, backends, lb) = system_with(1, "healthCheckType: tcp\n").await;
     registry.register("b1", &format!("{}/reply", backends[0].url()));

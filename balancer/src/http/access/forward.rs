@@ -15,6 +15,7 @@ use crate::http::downstream::Downstream;
 use crate::http::forwarded::{is_forwarding_header, is_spelling_of};
 use crate::http::headers;
 use crate::http::local_reply::{LocalReply, ReplyKind};
+use crate::http::location;
 use crate::http::pause::{self, Verdict};
 use crate::http::subrequest::{Subrequest, SubrequestError};
 use crate::http::worker::Worker;
@@ -79,7 +80,11 @@ pub async fn ask(
             context.identity.get_or_insert_default().record(&auth.copy_headers, &response);
             return Some(Ok(()));
         }
-        Ok((response, Some(body))) => return Some(Err((Reason::Unauthenticated, pass_on(&response, body)))),
+        Ok((response, Some(body))) => {
+            let mut reply = pass_on(&response, body);
+            location::keep_https(context, downstream.request(), &mut reply.headers);
+            return Some(Err((Reason::Unauthenticated, reply)));
+        }
         Ok((_, None)) => format!("sent a body of more than {BODY_BYTES_MAX} bytes"),
         Err(why) => why,
     };
