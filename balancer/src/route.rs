@@ -33,7 +33,7 @@ pub mod tcp;
 
 pub use build::Defaults;
 pub use features::Features;
-pub use flux_routes::spec::{ALL_SERVICES, NONE, Retry, Selector};
+pub use flux_routes::spec::{ALL_SERVICES, Buffering, NONE, Retry, Selector};
 pub use flux_routes::{matcher, path, pattern, rewrite, rules};
 pub use limit::Limiter;
 pub use matcher::MatchError;
@@ -141,8 +141,8 @@ pub struct Route {
     pub policies: Vec<Arc<Policy>>,
     /// The largest request body, or `u64::MAX`.
     pub body_bytes_max: u64,
-    /// Whether a request body is read before an instance is chosen.
-    pub buffers_requests: bool,
+    /// Which request bodies are read before an instance is chosen.
+    pub buffering: Buffering,
     /// Present if responses are compressed.
     pub compression: Option<Arc<Compression>>,
     /// Present if browsers get pages in place of errors.
@@ -231,7 +231,7 @@ impl Route {
             session: SESSION.into(),
             policies: Vec::new(),
             body_bytes_max: u64::MAX,
-            buffers_requests: false,
+            buffering: Buffering::default(),
             compression: None,
             error_pages: None,
         }

@@ -188,7 +188,7 @@ pub struct File {
     pub policies: Option<BTreeMap<String, Spanned<PolicyFile>>>,
     /// Largest [request body](policies.md#body-limits). Default: none.
     pub max_body_bytes: Option<BodyLimit>,
-    /// Changes the [limits](#requestbuffering) of the routes that have `bufferRequests`. Default: none.
+    /// Changes the [limits](#requestbuffering) of buffered request bodies. Default: none.
     pub request_buffering: Option<RequestBufferingFile>,
     /// [Compresses responses](compression.md): `true`, `false` or a block. Default: `false`.
     pub compress: Option<Compression>,

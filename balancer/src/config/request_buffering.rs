@@ -1,4 +1,4 @@
-//! The key `requestBuffering`: the limits that all routes with `bufferRequests` share.
+//! The key `requestBuffering`: the limits that all buffered request bodies share.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -18,7 +18,7 @@ pub struct RequestBufferingFile {
     pub dir: Option<PathBuf>,
     /// Size of all buffered bodies together. Default: `1GiB`.
     pub max_total_bytes: Option<ByteSize>,
-    /// Longest time to receive one body. Default: `10m`.
+    /// Longest time for which one body is buffered. Default: `10m`.
     pub timeout: Option<GoDuration>,
 }
 

@@ -1,4 +1,4 @@
-//! Stores the request bodies of routes with `bufferRequests`: a small body in memory, and a larger one in a file.
+//! Stores buffered request bodies: a small body in memory, and a larger one in a file.
 //!
 //! A file has no name, so the kernel frees it when it is closed, even after a crash. Creating, writing, reading and
 //! closing it can all block, so none of them runs on a worker's thread. If the file cannot be written, the rest of the body
@@ -141,11 +141,13 @@ impl BodyStore {
 
 type PendingRead = Pin<Box<dyn Future<Output = io::Result<Bytes>>>>;
 
-/// One body, without framing. It is written once, and then read for each attempt.
+/// One body or its start, without framing. It is written once, and then read for each attempt.
 pub struct StoredBody {
     store: Arc<BodyStore>,
-    /// The number of bytes that have been appended. All of them are reserved in the store.
+    /// The number of bytes that have been appended.
     length: u64,
+    /// How many of them are reserved in the store, which is all but those of a failed append.
+    reserved_bytes: u64,
     /// The bytes that follow those in the file.
     memory: Vec<u8>,
     file: Option<Arc<File>>,
@@ -161,6 +163,7 @@ impl StoredBody {
         StoredBody {
             store,
             length: 0,
+            reserved_bytes: 0,
             memory: Vec::new(),
             file: None,
             fallback: None,
@@ -179,15 +182,16 @@ impl StoredBody {
         (self.length <= MEMORY_BYTES_MAX as u64).then_some(&self.memory)
     }
 
-    /// Appends `data`. After an error, the body must be dropped.
+    /// Appends `data`. After an error, the body still has `data` and can be read, but nothing more may be appended.
     pub async fn append(&mut self, data: Vec<u8>, is_last: bool) -> Result<(), StoreError> {
-        self.store.reserve(data.len() as u64)?;
         self.length += data.len() as u64;
         if self.memory.is_empty() {
             self.memory = data;
         } else {
             self.memory.extend(data);
         }
+        self.store.reserve(self.length - self.reserved_bytes)?;
+        self.reserved_bytes = self.length;
         let is_write_due = self.memory.len() > MEMORY_BYTES_MAX || (is_last && self.file.is_some());
         if let Some(permits) = &mut self.fallback {
             permits.merge(self.store.reserve_fallback(self.memory.len() - permits.num_permits())?);
@@ -233,7 +237,7 @@ impl StoredBody {
         self.read_bytes == self.length
     }
 
-    /// Returns the next part of a complete body. Logs a failure.
+    /// Returns the next part, once nothing more is appended. Logs a failure.
     pub fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<Bytes, StoreError>> {
         let offset = self.read_bytes;
         let file_bytes = self.file_bytes();
@@ -269,7 +273,7 @@ impl Drop for StoredBody {
     fn drop(&mut self) {
         // The space is released before the file is closed. Otherwise, when the store is full, the other uploads would fail
         // together with the one that makes room for them.
-        self.store.release(self.length);
+        self.store.release(self.reserved_bytes);
         // A worker that is exiting has no runtime, and closes the file itself.
         if let Some(file) = self.file.take()
             && Handle::try_current().is_ok()

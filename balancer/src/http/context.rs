@@ -167,10 +167,10 @@ impl RequestContext {
         context
     }
 
-    /// Matches a public request against the latest routes after its body has been buffered, and restarts its total timeout.
-    /// Returns whether it has the same route as before. If not, the new route has yet to admit it.
-    pub fn route_again(&mut self, request: &Request, client: &ClientInfo<'_>) -> bool {
-        let latest = RequestContext::new(&self.worker, request, client);
+    /// Continues as `latest`, which is the same request matched against the latest routes after its body has been buffered.
+    /// That restarts its total timeout. Returns whether it has the same route as before. If not, the new route has yet to
+    /// admit it.
+    pub fn continue_as(&mut self, latest: RequestContext) -> bool {
         let mut earlier = std::mem::replace(self, latest);
         self.metrics.take_over(&mut earlier.metrics);
         self.generated_id = earlier.generated_id;

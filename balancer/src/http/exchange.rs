@@ -3,7 +3,7 @@
 //! | phase | function | what happens |
 //! |---|---|---|
 //! | 1. Route | [`Exchange::new`] | Match a route and start the request's telemetry. |
-//! | 2. Filter | [`Exchange::filter`] | Apply policies and limits, and answer requests that need no endpoint. Buffer the body if the route asks for it. |
+//! | 2. Filter | [`Exchange::filter`] | Apply policies and limits, and answer requests that need no endpoint. Buffer the body if necessary. |
 //! | 3. Select | [`UpstreamSelector`] | Pick an endpoint. Wait if all are at their limit, or the service is paused. |
 //! | 4. Connect | [`Exchange::connect`] | Take an idle connection or open a new one. |
 //! | 5. Send | [`Exchange::poll_response_head`] | Send the request, forward 1xx responses, wait for the final head. |
@@ -97,12 +97,7 @@ impl<'a, D: Downstream> Exchange<'a, D> {
     pub fn new(worker: &Rc<Worker>, downstream: D, buffers: &'a mut ExchangeBuffers) -> Exchange<'a, D> {
         let ExchangeBuffers { response, head } = buffers;
         head.clear();
-        let context = match *downstream.listener() {
-            ListenerKind::Internal(port) => {
-                RequestContext::internal(worker, downstream.request(), &downstream.client(), port)
-            }
-            _ => RequestContext::new(worker, downstream.request(), &downstream.client()),
-        };
+        let context = Self::route(worker, &downstream);
         Exchange {
             upload: Upload::new(context.mirror.is_some(), context.route().body_bytes_max),
             selector: UpstreamSelector::new(&context, &downstream.request().method),
@@ -117,6 +112,16 @@ impl<'a, D: Downstream> Exchange<'a, D> {
             response,
             head,
             interim_responses: 0,
+        }
+    }
+
+    #[inline(always)]
+    fn route(worker: &Rc<Worker>, downstream: &D) -> RequestContext {
+        match *downstream.listener() {
+            ListenerKind::Internal(port) => {
+                RequestContext::internal(worker, downstream.request(), &downstream.client(), port)
+            }
+            _ => RequestContext::new(worker, downstream.request(), &downstream.client()),
         }
     }
 
@@ -140,6 +145,14 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         let mut is_retry = false;
         loop {
             let endpoint = match selection {
+                // The request has waited for an endpoint, so the protocol was not known in phase 2.
+                Selection::Endpoint(endpoint) if self.lacks_length_for(&endpoint) => {
+                    let Some(next) = Box::pin(self.buffer_and_select_again()).await else {
+                        return self.client_closed();
+                    };
+                    selection = next;
+                    continue;
+                }
                 Selection::Endpoint(endpoint) => endpoint,
                 Selection::Queued => {
                     let Some(next) = poll_fn(|cx| self.poll_queue(cx)).await else {

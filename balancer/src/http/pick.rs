@@ -197,6 +197,15 @@ pub fn has_healthy_endpoint(context: &RequestContext, tried: &[u64]) -> bool {
     })
 }
 
+/// Whether the route has an endpoint that speaks HTTP/1.
+pub fn has_http1_endpoint(context: &RequestContext) -> bool {
+    let latest = context.worker.table.latest();
+    context.route().targets(context.target_draw).any(|target| {
+        let pool = context.local.table.pool(target.selector, &latest.table);
+        pool.rotation().any(|entry| !entry.endpoint.protocol.is_http2())
+    })
+}
+
 /// Whether `endpoint` belongs to one of the route's targets and may get new requests.
 pub fn is_eligible(context: &RequestContext, endpoint: &Endpoint) -> bool {
     let latest = context.worker.table.latest();

@@ -2,8 +2,8 @@
 //! client's side depends on its protocol and lives in `h1::body` and `h2::body`.
 //!
 //! A transfer reads from one side only after the other side has accepted all earlier data, so a slow receiver slows the
-//! sender down. Only a short request body is buffered, for retries and mirroring, unless the route has
-//! `bufferRequests`.
+//! sender down. A short request body is kept for retries and mirroring. A body that the route buffers is sent from its
+//! [`StoredBody`].
 
 use std::borrow::Cow;
 use std::io;
@@ -97,6 +97,8 @@ enum Kept {
     Sent(Vec<u8>),
     /// The whole body, which was read before the first attempt.
     Stored(Box<StoredBody>),
+    /// The start of the body, which was read before the first attempt. The client has the rest.
+    StoredStart(Box<StoredBody>),
     Discarded,
 }
 
@@ -127,16 +129,26 @@ impl ReplayBuffer {
         self.kept = Kept::Stored(Box::new(body));
     }
 
-    /// Returns whether the body is sent with [`Upload::poll_send_stored`].
+    /// Makes an attempt send `start` before it reads the rest of the body from the client.
+    pub fn store_start(&mut self, start: StoredBody) {
+        self.kept = Kept::StoredStart(Box::new(start));
+    }
+
+    /// Returns whether the whole body is stored.
     pub fn is_stored(&self) -> bool {
         matches!(self.kept, Kept::Stored(_))
+    }
+
+    /// Returns whether the body or its start is sent with [`Upload::poll_send_stored`].
+    pub fn has_stored_bytes(&self) -> bool {
+        matches!(self.kept, Kept::Stored(_) | Kept::StoredStart(_))
     }
 
     /// Removes and returns the copy of the bytes that have been sent.
     pub fn take(&mut self) -> Vec<u8> {
         match &mut self.kept {
             Kept::Sent(bytes) => std::mem::take(bytes),
-            Kept::Stored(_) | Kept::Discarded => Vec::new(),
+            Kept::Stored(_) | Kept::StoredStart(_) | Kept::Discarded => Vec::new(),
         }
     }
 
@@ -145,7 +157,7 @@ impl ReplayBuffer {
         match &self.kept {
             Kept::Sent(bytes) => Some(bytes),
             Kept::Stored(body) => body.in_memory(),
-            Kept::Discarded => None,
+            Kept::StoredStart(_) | Kept::Discarded => None,
         }
     }
 
@@ -212,7 +224,7 @@ impl Upload {
     pub fn restart(&mut self) {
         (self.head_sent, self.complete, self.upstream_closed) = (false, false, false);
         self.last_progress = clock::now();
-        if let Kept::Stored(body) = &mut self.replay.kept {
+        if let Kept::Stored(body) | Kept::StoredStart(body) = &mut self.replay.kept {
             body.rewind();
             self.body_bytes = 0;
         }
@@ -220,9 +232,14 @@ impl Upload {
 
     /// Frees the body that was kept for another attempt. A stored body stays if the current attempt still needs it.
     pub fn discard_replay(&mut self) {
-        if self.complete || !self.replay.is_stored() {
+        if self.complete || !self.replay.has_stored_bytes() {
             self.replay.kept = Kept::Discarded;
         }
+    }
+
+    /// Returns whether nothing has been sent to an endpoint or buffered.
+    pub fn is_untouched(&self) -> bool {
+        !self.head_sent && matches!(&self.replay.kept, Kept::Sent(bytes) if bytes.is_empty())
     }
 
     /// Returns whether the end of the body has been read from the client.
@@ -230,8 +247,8 @@ impl Upload {
         self.complete || self.replay.is_stored()
     }
 
-    /// Writes `head`, unless it has been sent, and then the stored body and `trailers`. Ready when the whole request has
-    /// been written.
+    /// Writes `head`, unless it has been sent, and then the stored body and `trailers`. Ready when all that is stored
+    /// has been written. If that was only the start of the body, it is then discarded.
     #[inline(never)]
     pub fn poll_send_stored(
         &mut self,
@@ -241,10 +258,11 @@ impl Upload {
         upstream: &mut UpstreamConnection,
         head: &[u8],
     ) -> Poll<Result<(), UploadError>> {
+        let is_whole = self.replay.is_stored();
         loop {
             ready!(self.poll_flush(cx, upstream))?;
             let body = match &mut self.replay.kept {
-                Kept::Stored(body) if !self.complete => body,
+                Kept::Stored(body) | Kept::StoredStart(body) if !self.complete => body,
                 _ => return Poll::Ready(Ok(())),
             };
             let data = match body.poll_read(cx) {
@@ -253,7 +271,8 @@ impl Upload {
                 // The head does not wait for the disk, because the endpoint may close an idle connection meanwhile.
                 Poll::Pending => Bytes::new(),
             };
-            let is_last = body.is_at_end();
+            let is_at_end = body.is_at_end();
+            let is_last = is_at_end && is_whole;
             let part = RequestPart {
                 head: if self.head_sent { &[] } else { head },
                 data: &[&data],
@@ -263,6 +282,9 @@ impl Upload {
             };
             upstream.send(cx, &part).map_err(|_| self.write_error())?;
             self.record_write(data.len(), is_last);
+            if is_at_end && !is_whole {
+                self.replay.kept = Kept::Discarded;
+            }
         }
     }
 

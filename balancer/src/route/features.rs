@@ -51,7 +51,7 @@ impl Features {
     ) -> Result<(), Error> {
         self.inherit(route);
         route.body_bytes_max = spec.body_bytes_max.unwrap_or(route.body_bytes_max);
-        route.buffers_requests = spec.buffers_requests;
+        route.buffering = spec.buffering;
         if let Some(compression) = &spec.compression {
             route.compression = compression.clone().enabled();
         }
@@ -124,7 +124,7 @@ impl Route {
     pub fn options(&self) -> Vec<String> {
         let options = [
             (self.body_bytes_max < u64::MAX).then(|| format!("body up to {} bytes", self.body_bytes_max)),
-            self.buffers_requests.then(|| "buffer requests".to_owned()),
+            self.buffering.describe().map(str::to_owned),
             self.compression.as_ref().map(|compression| format!("compress with {compression}")),
             self.error_pages.as_ref().filter(|pages| !pages.is_plain()).map(ToString::to_string),
         ];

@@ -19,6 +19,9 @@ use crate::balancer::{Balancer, eventually, system, system_with};
 use crate::client::{self, Client};
 use crate::registry::Registry;
 
+/// A route that also streams the bodies of unknown length.
+pub const STREAMING_ROUTE: &str = "routes: [{ service: web, bufferRequests: false }]";
+
 #[tokio::test(flavor = "multi_thread")]
 async fn large_bodies_pass_both_ways() {
     let (_registry, _backends, lb) = system(1, &[]).await;
@@ -170,7 +173,9 @@ async fn balancer_sends_100_continue_if_the_backend_does_not() {
     registry.register("silent", &format!("http://{}", crate::http2::start_trailer_backend().await));
     // The idle timeout equals the wait for the backend's 100 Continue, so it must start only when the client gets one.
     let url = registry.url();
-    let config = format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {url}\nbodyIdleTimeout: 1s\n");
+    let config = format!(
+        "port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {url}\nbodyIdleTimeout: 1s\n{STREAMING_ROUTE}"
+    );
     let lb = Balancer::spawn(&[], &config).await;
     lb.wait_for_rotation(&["silent"]).await;
     let mut stream = TcpStream::connect(lb.http).await.unwrap();
@@ -199,7 +204,8 @@ async fn balancer_sends_100_continue_if_the_backend_does_not() {
 #[tokio::test(flavor = "multi_thread")]
 async fn body_idle_timeout_starts_at_100_continue() {
     // Use one worker, so that all timeouts share a clock.
-    let (_registry, backends, lb) = system_with(1, "workers: 1\nbodyIdleTimeout: 600ms\n").await;
+    let (_registry, backends, lb) =
+        system_with(1, &format!("workers: 1\nbodyIdleTimeout: 600ms\n{STREAMING_ROUTE}")).await;
     let stream = TcpStream::connect(lb.http).await.unwrap();
     let (sender, connection) = h2::client::handshake(stream).await.unwrap();
     tokio::spawn(async move { drop(connection.await) });
@@ -363,7 +369,7 @@ async fn response_may_be_idle_while_the_client_is_sending() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn upload_error_during_the_response_does_not_eject_the_backend() {
-    let (_registry, _backends, lb) = system(2, &[]).await;
+    let (_registry, _backends, lb) = system_with(2, STREAMING_ROUTE).await;
     for _ in 0..16 {
         let mut stream = TcpStream::connect(lb.http).await.unwrap();
         let head = b"POST /duplex HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n5\r\nhello\r\n";

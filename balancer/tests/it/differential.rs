@@ -27,9 +27,10 @@ mod peer;
 
 const SETTINGS: &str = "
 routes:
-  - service: '*'
+  - {service: '*', bufferRequests: false}
   - match: {path: /quiet}
     service: '*'
+    bufferRequests: false
     timeouts: {response: 200ms, bodyIdle: 200ms}
   - {match: {path: /401}, respond: {status: 401}}
   - {match: {path: /403}, respond: {status: 403}}

@@ -20,6 +20,7 @@ use tokio::sync::mpsc;
 
 use crate::backend::{ClosingBackend, RecordingBackend};
 use crate::balancer::{Balancer, eventually, system, system_with};
+use crate::bodies::STREAMING_ROUTE;
 use crate::client::{self, TIMEOUT, TestResponse};
 use crate::registry::Registry;
 
@@ -246,7 +247,7 @@ async fn large_bodies_pass_both_ways_and_a_slow_reader_slows_the_sender() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_response_may_begin_before_the_request_has_ended() {
-    let (_registry, _backends, lb) = system(1, &[]).await;
+    let (_registry, _backends, lb) = system_with(1, STREAMING_ROUTE).await;
     let mut sender = connect(lb.http).await;
     let (body, stream) = frames();
     let response = with_timeout(sender.send_request(request(Method::POST, "/duplex", stream))).await.unwrap();
@@ -320,10 +321,9 @@ pub async fn start_trailer_backend() -> SocketAddr {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn trailers_pass_both_ways() {
-    let registry = Registry::start().await;
+    let (registry, _, lb) = system_with(0, STREAMING_ROUTE).await;
     let address = start_trailer_backend().await;
     registry.register("trailing", &format!("http://{address}"));
-    let lb = Balancer::start(&registry, &[]).await;
     lb.wait_for_rotation(&["trailing"]).await;
     let mut sender = connect(lb.http).await;
     let counted = [("content-length", "4"), ("trailer", "x-mine")];
@@ -750,7 +750,7 @@ async fn client_without_window_updates_times_out_and_does_not_affect_others() {
 /// grpc-go clients do this to estimate the bandwidth-delay product.
 #[tokio::test(flavor = "multi_thread")]
 async fn window_update_and_ping_per_data_frame_is_not_a_flood() {
-    let (_registry, _backends, lb) = system(1, &[]).await;
+    let (_registry, _backends, lb) = system_with(1, STREAMING_ROUTE).await;
     let mut raw = Raw::connect(lb.http).await;
     let piece = frame(0, 0, 1, b"x");
     raw.send(&[frame(1, 0x4, 1, &head(POST, "/mirror")), piece.clone()].concat()).await;

@@ -72,6 +72,18 @@ async fn authority_or_first_segment_selects_the_service_only_inside() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn body_of_unknown_length_reaches_the_called_service_with_a_length() {
+    let ((registry, _backends), internal) = (services().await, free_address());
+    let _lb = start(&registry, internal, "").await;
+    let call = "POST /pay/a HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\ntransfer-encoding: chunked\r\n\r\n\
+                2\r\nab\r\n0\r\n\r\n";
+    let response = crate::client::raw(internal, call.as_bytes()).await;
+    for part in ["x-instance: pay", r#""target":"/a""#, r#"["content-length","2"]"#] {
+        assert!(response.contains(part), "{response}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn redirect_leads_back_to_the_service() {
     let ((registry, [_, backend]), internal) = (services().await, free_address());
     // The backend sends the requested headers at `/reply`, so this service's own path has its name.

@@ -80,4 +80,5 @@ mod syscalls;
 #[cfg(feature = "system-tests")]
 mod systemd;
 #[cfg(feature = "system-tests")]
+mod unknown_length;
 mod upgrade;

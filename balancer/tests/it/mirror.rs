@@ -64,7 +64,7 @@ async fn mirror_gets_the_same_request_and_its_response_is_discarded() {
 
     assert_eq!(http2::post_streamed(lb.http, &["fo", "ur"]).await.status, 200);
     wait_for_copies(&lb, "server_error", 4).await;
-    assert!(shadow.text().ends_with("\r\n\r\n4\r\nfour\r\n0\r\n\r\n"), "{}", shadow.text());
+    assert!(shadow.text().ends_with("\r\n\r\nfour"), "{}", shadow.text());
     assert_eq!(
         shadow.connections(),
         1,

@@ -1,4 +1,4 @@
-//! Routes with `bufferRequests`.
+//! Routes with `bufferRequests: true`.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,24 +17,24 @@ use crate::scripted::{self, Connection, ScriptedBackend};
 use crate::{http2, site};
 
 const ROUTE: &str = "routes: [{ service: web, bufferRequests: true }]";
-const CHUNKED: &str = "transfer-encoding: chunked";
+pub const CHUNKED: &str = "transfer-encoding: chunked";
 
 /// Returns a text in which every misplaced part is noticed.
-fn text(length: usize) -> String {
+pub fn text(length: usize) -> String {
     let mut text: String = (0..=length / 8).map(|n| format!("{n:07} ")).collect();
     text.truncate(length);
     text
 }
 
-fn chunk(length: usize) -> String {
+pub fn chunk(length: usize) -> String {
     format!("{length:x}\r\n{}\r\n", text(length))
 }
 
 /// A POST whose body the test sends in parts.
-struct Upload(TcpStream);
+pub struct Upload(pub TcpStream);
 
 impl Upload {
-    async fn begin(lb: &Balancer, path: &str, headers: &str, body: &str) -> Upload {
+    pub async fn begin(lb: &Balancer, path: &str, headers: &str, body: &str) -> Upload {
         let mut upload = Upload(TcpStream::connect(lb.http).await.unwrap());
         upload
             .send(&format!("POST {path} HTTP/1.1\r\nhost: a\r\nconnection: close\r\n{headers}\r\n\r\n{body}"))
@@ -42,12 +42,12 @@ impl Upload {
         upload
     }
 
-    async fn send(&mut self, text: &str) {
+    pub async fn send(&mut self, text: &str) {
         self.0.write_all(text.as_bytes()).await.unwrap();
     }
 
     /// Sends `rest`, and returns the response, which must have `status`.
-    async fn finish(mut self, rest: &str, status: u16) -> String {
+    pub async fn finish(mut self, rest: &str, status: u16) -> String {
         self.send(rest).await;
         let mut response = String::new();
         timeout(TIMEOUT, self.0.read_to_string(&mut response)).await.unwrap().unwrap();
@@ -57,7 +57,7 @@ impl Upload {
 }
 
 /// Waits until the balancer holds `bytes` of bodies and has `files` unlinked files open. Returns their former paths.
-async fn wait_for_store(lb: &Balancer, bytes: u32, files: usize) -> Vec<String> {
+pub async fn wait_for_store(lb: &Balancer, bytes: u32, files: usize) -> Vec<String> {
     eventually(&format!("{bytes} bytes and {files} files are stored"), async || {
         let stored = lb.metric("balancer_request_buffer_bytes").await;
         let descriptors = std::fs::read_dir(format!("/proc/{}/fd", lb.pid())).unwrap().skip(3);
@@ -176,11 +176,17 @@ routes: [{ service: web, bufferRequests: true, policy: staff, rateLimit: { reque
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_and_other_routes_are_not_buffered() {
-    let settings = "routes: [{ match: { path: /up }, service: web, bufferRequests: true }, { service: web }]";
+async fn calls_and_routes_that_stream_are_not_buffered() {
+    let settings = "routes:
+- { match: { path: /up }, service: web, bufferRequests: true }
+- { match: { path: /stream }, service: web, bufferRequests: false }
+- { service: web }";
     let (_registry, backend, lb) = site::start(settings).await;
     for (path, header) in [
-        ("/", "content-type: text/plain"),
+        ("/stream", "content-type: text/plain"),
+        ("/", "content-type: application/grpc+proto"),
+        ("/", "content-type: application/grpc-web-text"),
+        ("/", "content-type: application/connect+proto"),
         ("/up", "content-type: application/grpc"),
         ("/up", "content-type: application/grpc-web+proto"),
         ("/up", "content-type: application/connect+json"),

@@ -3,7 +3,8 @@
 use http::Method;
 
 use crate::backend::RecordingBackend;
-use crate::balancer::{Balancer, eventually, system};
+use crate::balancer::{Balancer, eventually, system, system_with};
+use crate::bodies::STREAMING_ROUTE;
 use crate::client::{self, Client};
 use crate::registry::Registry;
 
@@ -91,7 +92,10 @@ async fn smuggled_requests_never_reach_the_backend() {
 /// The body is incomplete, so the backend would read the next request on that connection as the rest of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_body_closes_the_upstream_connection() {
-    let (_registry, tape, lb) = tape(b"").await;
+    let (registry, _, lb) = system_with(0, &format!("workers: 1\n{STREAMING_ROUTE}")).await;
+    let tape = RecordingBackend::start(b"").await;
+    registry.register("tape", &tape.url());
+    lb.wait_for_rotation(&["tape"]).await;
     let first = "POST / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nhello\r\n";
     for n in 1..4 {
         let mut stream = tokio::net::TcpStream::connect(lb.http).await.unwrap();

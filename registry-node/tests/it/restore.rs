@@ -112,9 +112,6 @@ async fn route_with_request_buffering_needs_level_9() {
         let refused = ctl(&old, command).await;
         assert!(refused.err.contains("need feature level 9"), "{refused:?}");
     }
-    let off = dir.path().join("routes.yaml").display().to_string();
-    std::fs::write(&off, "- { bufferRequests: false }").expect("a file");
-    ctl(&old, &["service", "set", "web", "--routes-file", &off]).await.expect(0, "");
 
     let (new, _dir) = serve(9, Fault::None).await;
     ctl(&new, &["snapshot", "restore", &file]).await.expect(0, "");

@@ -291,7 +291,11 @@ async fn add_keeps_the_options_that_it_does_not_name() {
         );
     }
     for (before, given, after) in [
-        ("bufferRequests: true, maxBodyBytes: 1KiB", "bufferRequests: false", "maxBodyBytes: 1KiB"),
+        (
+            "bufferRequests: true, maxBodyBytes: 1KiB",
+            "bufferRequests: false",
+            "bufferRequests: false, maxBodyBytes: 1KiB",
+        ),
         (split, "version: v2", "version: v2"),
         ("version: v2", split, split),
         (strip, "respond: {status: 410}", "respond: {status: 410}"),

@@ -220,8 +220,11 @@ impl Downstream for H1Downstream<'_> {
         upstream: &mut UpstreamConnection,
         head: &[u8],
     ) -> Poll<Result<(), UploadError>> {
-        if upload.replay.is_stored() {
-            return upload.poll_send_stored(cx, self.request, &self.request_trailers(), upstream, head);
+        if upload.replay.has_stored_bytes() {
+            ready!(upload.poll_send_stored(cx, self.request, &self.request_trailers(), upstream, head))?;
+            if upload.complete {
+                return Poll::Ready(Ok(()));
+            }
         }
         let result = ready!(body::poll_upload(cx, upload, self.client, self.request, upstream, head));
         if result != Err(UploadError::Client(ClientError::HalfClosed)) {

@@ -3,7 +3,7 @@
 
 use std::future::poll_fn;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use balancer_http1::{Framing, Request, Response};
 use h2::RecvStream;
@@ -189,8 +189,11 @@ impl Downstream for H2Downstream<'_> {
         upstream: &mut UpstreamConnection,
         head: &[u8],
     ) -> Poll<Result<(), UploadError>> {
-        if upload.replay.is_stored() {
-            return upload.poll_send_stored(cx, self.request, &self.request_trailers(), upstream, head);
+        if upload.replay.has_stored_bytes() {
+            ready!(upload.poll_send_stored(cx, self.request, &self.request_trailers(), upstream, head))?;
+            if upload.complete {
+                return Poll::Ready(Ok(()));
+            }
         }
         let polled = self.reader.poll_upload(cx, upload, self.request, upstream, head);
         if self.reader.needs_wide_window() {

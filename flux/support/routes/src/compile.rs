@@ -12,7 +12,9 @@ use crate::rules::Rules;
 use crate::schema::{
     ByFile, MirrorFile, RateLimitFile, RetryFile, RetryOn, RouteFile, ShareFile, TimeoutsFile,
 };
-use crate::spec::{ALL_SERVICES, Action, NONE, Rate, RateLimitKey, Retry, Selector, Spec, Timeouts};
+use crate::spec::{
+    ALL_SERVICES, Action, Buffering, NONE, Rate, RateLimitKey, Retry, Selector, Spec, Timeouts,
+};
 use crate::values::{GoDuration, balance_factor};
 
 mod lint;
@@ -146,7 +148,11 @@ pub fn route(file: &Spanned<RouteFile>) -> Result<Spec, Problem> {
         route.policies.push(policy.clone());
     }
     route.body_bytes_max = of.max_body_bytes.as_ref().map(|limit| limit.value.0);
-    route.buffers_requests = of.buffer_requests.as_ref().is_some_and(|buffers| buffers.value);
+    route.buffering = match of.buffer_requests.as_ref().map(|buffers| buffers.value) {
+        None => Buffering::UnknownLength,
+        Some(true) => Buffering::All,
+        Some(false) => Buffering::Off,
+    };
     route.compression = of.compress.as_ref().map(|compress| compress.value.clone());
     route.error_pages = of.error_pages.clone();
     Ok(route)

@@ -81,7 +81,8 @@ pub struct RouteFile {
     pub policy: Option<Spanned<String>>,
     /// Largest [request body](policies.md#body-limits). Default: top-level value.
     pub max_body_bytes: Option<Spanned<BodyLimit>>,
-    /// `true` [reads the whole body](#request-buffering) before an instance is chosen. Default: `false`.
+    /// `true` [reads every body](#request-buffering) before an instance is chosen, and `false` streams every body. Default:
+    /// only bodies of unknown length are buffered.
     pub buffer_requests: Option<Spanned<bool>>,
     /// [Compresses responses](compression.md): `true`, `false` or a block. Default: top-level value.
     pub compress: Option<Spanned<Compression>>,

@@ -59,12 +59,35 @@ pub struct Spec {
     pub deny: Vec<IpNet>,
     /// The largest request body.
     pub body_bytes_max: Option<u64>,
-    /// Whether a request body is read before an instance is chosen.
-    pub buffers_requests: bool,
+    /// Which request bodies are read before an instance is chosen.
+    pub buffering: Buffering,
     /// Which responses are compressed.
     pub compression: Option<Compression>,
     /// What browsers get in place of an error.
     pub error_pages: Option<Spanned<ErrorPagesFile>>,
+}
+
+/// Which request bodies a route reads before it chooses an instance.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Buffering {
+    /// Those of unknown length for an HTTP/1 instance. A body that reaches a limit of the buffer is streamed.
+    #[default]
+    UnknownLength,
+    /// All, as with `bufferRequests: true`. A body that reaches a limit of the buffer is refused.
+    All,
+    /// None, as with `bufferRequests: false`.
+    Off,
+}
+
+impl Buffering {
+    /// Describes a choice other than the default.
+    pub fn describe(self) -> Option<&'static str> {
+        match self {
+            Buffering::UnknownLength => None,
+            Buffering::All => Some("buffer requests"),
+            Buffering::Off => Some("stream requests"),
+        }
+    }
 }
 
 impl Spec {

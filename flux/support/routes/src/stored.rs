@@ -173,9 +173,7 @@ impl StoredRoute {
             to => format!("replace prefix with {to}"),
         }));
         parts.extend(self.spec.policies.iter().map(|policy| format!("policy {}", policy.value)));
-        if self.spec.buffers_requests {
-            parts.push("buffer requests".to_owned());
-        }
+        parts.extend(self.spec.buffering.describe().map(str::to_owned));
         parts.join(", ")
     }
 

@@ -7,6 +7,7 @@ use flux_client::{Code, Error};
 use flux_input::command;
 use flux_input::shell;
 use flux_records::released_texts::RouteRefusal;
+use flux_routes::spec::Buffering;
 use flux_routes::{Shorthand, StoredRoute};
 
 use crate::flags::values::duration;
@@ -89,7 +90,7 @@ pub fn command_for_options(service: &str, stored: &StoredRoute, wanted: &StoredR
     if wants.rewrite.prefix.is_some() && has.rewrite.prefix != wants.rewrite.prefix {
         flags.push("--strip-prefix".to_owned());
     }
-    if wants.buffers_requests && !has.buffers_requests {
+    if wants.buffering == Buffering::All && has.buffering != Buffering::All {
         flags.push("--buffer-requests".to_owned());
     }
     if let Some(timeout) = wants.timeouts.response.filter(|timeout| has.timeouts.response != Some(*timeout)) {

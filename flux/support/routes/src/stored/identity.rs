@@ -57,10 +57,6 @@ pub fn write_clean(rules: &Rules, route: &mut Json) {
             }
         }
     }
-    // Older nodes and balancers refuse this key, even with its default value.
-    if let Some(keys) = route.as_object_mut() {
-        keys.retain(|key, value| key != "bufferRequests" || *value != false);
-    }
     route.sort_all_objects();
 }
 
