@@ -2,14 +2,13 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use flux_routes::Host;
 use serde::Deserialize;
 
 use super::values::GoDuration;
 use crate::picker::Strategy;
-use crate::route::tcp::{OnRemoval, TcpTarget, TcpTargets};
+use crate::route::tcp::{IDLE_TIMEOUT, OnRemoval, TcpTarget, TcpTargets};
 
 /// The keys of `tcp`, and of an entry of `passthrough`.
 #[derive(Deserialize, Debug)]
@@ -24,10 +23,10 @@ pub struct TcpFile {
     /// Restricts `service` to instances with this tag. Default: any.
     tag: Option<String>,
     /// `close` ends the connections of an instance that is deregistered or no longer matches. `drain` lets them
-    /// continue. Default: `drain`.
+    /// continue. Default: `close` with `tag`, or else `drain`.
     #[serde(default)]
     on_removal: OnRemoval,
-    /// Time without data in either direction after which a connection is closed. Default: `1h`.
+    /// Time without data in either direction after which a connection is closed. Default: `24h`.
     idle_timeout: Option<GoDuration>,
     /// Starts each connection to an instance with a PROXY protocol header, version 2. Default: `false`.
     #[serde(default)]
@@ -90,7 +89,7 @@ fn target(address: SocketAddr, keys: TcpFile, routes: &mut Vec<String>) -> Resul
     }
     let host = |text: &String| Host::configured(text).map_err(|why| format!("sni {text:?}: {why}"));
     let names = keys.sni.iter().flatten().map(host).collect::<Result<Vec<_>, _>>()?;
-    let idle_timeout = keys.idle_timeout.map_or(Duration::from_secs(3600), |timeout| timeout.0);
+    let idle_timeout = keys.idle_timeout.map_or(IDLE_TIMEOUT, |timeout| timeout.0);
     if idle_timeout.is_zero() {
         return Err("idleTimeout must be longer than 0".into());
     }

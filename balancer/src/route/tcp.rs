@@ -18,11 +18,12 @@ use crate::picker::{Settings, Strategy};
 #[serde(rename_all = "snake_case")]
 pub enum OnRemoval {
     /// They continue.
-    #[default]
     Drain,
     /// They are closed.
     Close,
-    /// They are closed if the route selects by a tag at that time.
+    /// They are closed if the route selects by a tag at that time. An instance that has lost a tag such as `primary` must
+    /// get no more writes.
+    #[default]
     #[serde(skip)]
     CloseIfTagged,
 }
@@ -31,7 +32,7 @@ pub enum OnRemoval {
 const PORT_ROUTE: &str = "tcp-port:";
 
 /// Connection pools and subscribers keep idle connections to a database for a long time.
-const PORT_IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+pub const IDLE_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
 /// Where connections go.
 #[derive(Debug, PartialEq, Eq)]
@@ -59,6 +60,15 @@ pub struct TcpTarget {
 }
 
 impl TcpTarget {
+    /// Returns whether the connections of an instance end once a route with this `tag` no longer selects it.
+    pub fn closes_on_removal(&self, tag: Option<&str>) -> bool {
+        match self.on_removal {
+            OnRemoval::Drain => false,
+            OnRemoval::Close => true,
+            OnRemoval::CloseIfTagged => tag.is_some(),
+        }
+    }
+
     /// Returns whether this is the port of an internal service.
     pub fn is_private(&self) -> bool {
         self.route.starts_with(PORT_ROUTE)
@@ -72,8 +82,8 @@ impl TcpTarget {
             service: service.to_owned(),
             version: None,
             tag: None,
-            on_removal: OnRemoval::CloseIfTagged,
-            idle_timeout: PORT_IDLE_TIMEOUT,
+            on_removal: OnRemoval::default(),
+            idle_timeout: IDLE_TIMEOUT,
             sends_proxy_protocol: false,
             policy: None,
             strategy: Strategy::LeastConnections,
@@ -117,7 +127,7 @@ impl fmt::Display for TcpTarget {
         self.tag.iter().try_for_each(|tag| write!(f, " with tag {tag}"))?;
         write!(f, ", {}, idle {}", self.strategy.name(), humantime::format_duration(self.idle_timeout))?;
         self.policy.iter().try_for_each(|policy| write!(f, ", policy {policy}"))?;
-        if self.on_removal == OnRemoval::Close {
+        if self.closes_on_removal(self.tag.as_deref()) {
             f.write_str(", closed on removal")?;
         }
         f.write_str(if self.sends_proxy_protocol { ", sends a PROXY header" } else { "" })

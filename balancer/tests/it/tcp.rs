@@ -118,8 +118,8 @@ async fn failover_closes_the_connections_of_the_former_primary() {
     let (one, two) =
         (server(&registry, "one", &["primary"]).await, server(&registry, "two", &["replica"]).await);
     let settings = "listeners:
-- { address: '127.0.0.1:0', tcp: { service: db, tag: primary, onRemoval: close } }
-- { address: '127.0.0.1:0', tcp: { service: db, tag: primary } }";
+- { address: '127.0.0.1:0', tcp: { service: db, tag: primary } }
+- { address: '127.0.0.1:0', tcp: { service: db, tag: primary, onRemoval: drain } }";
     let lb = balancer(&registry, settings, &["one", "two"]).await;
     let (mut closing, mut lasting) = (greeted(lb.listeners[0]).await, greeted(lb.listeners[1]).await);
     assert_eq!([&closing.1, &lasting.1], ["one", "one"]);
@@ -128,6 +128,22 @@ async fn failover_closes_the_connections_of_the_former_primary() {
     assert_eq!(rest(&mut closing.0).await, b"");
     assert_eq!(site::logged(&lb, "reason", "removed").await["endpoint"], "one");
     assert_eq!(greeted(lb.http).await.1, "two");
+    lasting.0.shutdown().await.unwrap();
+    assert_eq!(rest(&mut lasting.0).await, b"bye");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn connection_without_a_tag_outlasts_its_registration_unless_the_listener_closes_it() {
+    let registry = Registry::start().await;
+    let _one = server(&registry, "one", &[]).await;
+    let settings = "reconnectAfter: 1h
+listeners:
+- { address: '127.0.0.1:0', tcp: { service: db, onRemoval: close } }
+- { address: '127.0.0.1:0', tcp: { service: db } }";
+    let lb = balancer(&registry, settings, &["one"]).await;
+    let (mut closing, mut lasting) = (greeted(lb.listeners[0]).await, greeted(lb.listeners[1]).await);
+    registry.deregister("one");
+    assert_eq!(rest(&mut closing.0).await, b"");
     lasting.0.shutdown().await.unwrap();
     assert_eq!(rest(&mut lasting.0).await, b"bye");
 }
@@ -312,12 +328,11 @@ async fn hello_of_tls_1_0_is_passed_through() {
 fn check_shows_and_validates_the_listeners() {
     let dir = tempfile::tempdir().unwrap();
     let listener = |keys: &str| format!("listeners: [{{ address: '127.0.0.1:0', {keys} }}]");
-    let report =
-        site::check(dir.path(), &listener("tcp: { service: db, tag: primary, onRemoval: close }")).unwrap();
+    let report = site::check(dir.path(), &listener("tcp: { service: db, tag: primary }")).unwrap();
     assert!(report.contains("listen    tcp://127.0.0.1:0"), "{report}");
     assert!(
         report.contains(
-            "tcp://127.0.0.1:0 -> db with tag primary, least_connections, idle 1h, closed on removal"
+            "tcp://127.0.0.1:0 -> db with tag primary, least_connections, idle 1day, closed on removal"
         ),
         "{report}"
     );

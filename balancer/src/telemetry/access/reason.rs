@@ -21,7 +21,7 @@ pub enum Reason {
     Unauthenticated,
     /// The authentication service failed, or the users' file cannot be read. Status: 503.
     AuthFailed,
-    /// The request body exceeds `maxBodyBytes`, or is too large to be buffered. Status: 413, or as sent.
+    /// The request body exceeds `maxBodyBytes`, or is too large for a route with `bufferRequests: true`. Status: 413, or as sent.
     TooLarge,
     /// The [buffered bodies](routes.md#request-buffering) have reached their total limit. Status: 503.
     BufferFull,
@@ -58,7 +58,7 @@ pub enum Reason {
     Hung,
     /// A drain or a shutdown [ended the stream](requests.md#the-deadline). Status: 503, or as sent.
     Drained,
-    /// `onRemoval: close` ended the TCP connection. Status: as sent.
+    /// The instance of the TCP connection has lost its tag, or `onRemoval: close` applies. Status: as sent.
     Removed,
     /// The client disconnected. Status: 499, or as sent.
     ClientLeft,

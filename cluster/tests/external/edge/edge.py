@@ -33,7 +33,7 @@ accessLog: {name}.access
 compress: true
 listeners:
   - address: 127.0.0.1:{http}
-  - {{ address: "127.0.0.1:{postgres}", tcp: {{ service: postgres, tag: primary, onRemoval: close }} }}
+  - {{ address: "127.0.0.1:{postgres}", tcp: {{ service: postgres, tag: primary }} }}
   - {{ address: "127.0.0.1:{redis}", tcp: {{ service: redis }} }}
 policies:
   staff: {{ basicAuth: {{ usersFile: users }} }}
