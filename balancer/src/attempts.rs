@@ -140,6 +140,7 @@ impl LocalCounters {
 
     /// Counts a call that a drain has cut. It is reported at once, because the deploy is about to end.
     pub fn cut(&self, endpoint: &Endpoint) {
+        endpoint.record_cut();
         self.observe(endpoint, |observations| observations.cut += 1);
         self.all.failed.notify_one();
     }

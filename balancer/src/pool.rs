@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 use crate::adaptive::{Baseline, Vitals};
 
 mod address;
+mod connections;
 mod deploy;
 mod endpoint;
 mod health;
@@ -29,6 +30,7 @@ mod tls;
 mod zones;
 
 pub use address::{Address, AddressError};
+pub use connections::{BusyConnection, ConnectionUse, DrainTimes, HeldDrain};
 pub use deploy::{Deploy, DeployPhase, PIN_COOKIE_PREFIX, RequestTraits, Side};
 pub use endpoint::{Endpoint, InFlight, clock_micros};
 pub use flux_routes::hashing::{hash, mix};

@@ -5,6 +5,7 @@
 
 use std::sync::{Arc, LazyLock};
 
+use flux_records::PauseOwner;
 use rpds::{RedBlackTreeMapSync, VectorSync};
 
 use crate::pause::{Gaps, Pauses};
@@ -65,6 +66,14 @@ impl Table {
     pub fn awaits_copy(&self, service: &str) -> bool {
         let mut entries = self.services.get(service).into_iter().flat_map(|pool| pool.entries());
         self.gaps.contains(service) && !entries.any(|entry| entry.health == HealthStatus::Up)
+    }
+
+    /// Whether the copies of `service` are being replaced, and new requests may have to wait for the next one.
+    pub fn holds_for_replacement(&self, service: &str) -> bool {
+        match self.pauses.get(service) {
+            Some(pause) => pause.owner != PauseOwner::Operator,
+            None => self.gaps.contains(service),
+        }
     }
 
     /// Returns a table with empty pools, for use before the first catalog arrives.

@@ -33,6 +33,7 @@ use crate::telemetry::access::reason::Reason;
 use crate::telemetry::request_info::ClientInfo;
 use crate::upstream::retry::RequestBody;
 
+mod held;
 mod relay;
 
 /// How long a connection waits for its route. A reload changes the listeners a moment before it publishes the routes.
@@ -70,6 +71,9 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
     let mut drain = StreamDrain::new(&context, StreamKind::Tcp(TcpActivity::new(crate::clock::now())));
     let reason = {
         let connected = crate::clock::now();
+        endpoint.connections.record_open(connected);
+        let (mut busy, idle_timer) = (None, worker.deadlines.add());
+        let idle_time = context.local.table.routes.reconnect_after();
         let mut removal = pin!(removal(&worker, &target, &endpoint));
         poll_fn(|cx| {
             if removal.as_mut().poll(cx).is_ready() {
@@ -89,6 +93,13 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
             if ended.is_pending() {
                 if let StreamKind::Tcp(activity) = &mut drain.kind {
                     activity.observe(relay.bytes(), relay.is_answered(), crate::clock::now());
+                    // The endpoint's drain needs to know this at its start, before this task hears of it.
+                    if activity.idle_for(idle_time).is_some_and(|at| idle_timer.poll(cx, at).is_ready()) {
+                        idle_timer.clear();
+                        busy = None;
+                    } else if busy.is_none() {
+                        busy = Some(endpoint.connections.count_busy());
+                    }
                 }
                 // A byte stream has no boundary to wait for.
                 if drain.phase(cx, &context) != Phase::Open {
@@ -99,8 +110,8 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
         })
         .await
     };
-    let is_cut = reason == Some(Reason::Drained) && drain.record_end(&mut context);
-    if !is_cut && !relay.is_broken() {
+    let must_reset = reason == Some(Reason::Drained) && drain.record_end(&mut context);
+    if !must_reset && !relay.is_broken() {
         socket.set_reset_on_close(false);
         upstream.set_reset_on_close(false);
     }
@@ -182,7 +193,18 @@ async fn connect(
                         true => Poll::Ready(()),
                         false => Poll::Pending,
                     };
-                let verdict = pause::wait(context, &service, (Some(source.ip()), None), has_left).await;
+                let (since, draining_slot) = (Instant::now(), held::draining_slot(context, selector.tried()));
+                let verdict = tokio::select! {
+                    biased;
+                    slot = draining_slot => {
+                        let endpoint = slot.endpoint().clone();
+                        context.was_held(since.elapsed());
+                        context.start_attempt(slot);
+                        selection = Selection::Endpoint(endpoint);
+                        continue;
+                    }
+                    verdict = pause::wait(context, &service, (Some(source.ip()), None), has_left) => verdict,
+                };
                 let next = selector.after_pause(context, verdict);
                 next.or_else(|| {
                     context.set_reason(Reason::ClientLeft);
@@ -211,7 +233,7 @@ async fn removal(worker: &Worker, target: &TcpTarget, endpoint: &Endpoint) {
         let Some(selector) = table.routes.get(route).targets(0).next().map(|it| it.selector) else {
             return true;
         };
-        if target.on_removal == OnRemoval::CloseIfTagged && table.routes.selector(selector).tag.is_none() {
+        if !target.closes_on_removal(table.routes.selector(selector).tag.as_deref()) {
             return true;
         }
         let pool = table.pool(selector, table);

@@ -108,6 +108,8 @@ pub struct EndpointState {
     pub probe_failure: Option<String>,
     /// Set while the endpoint is draining and keeps its sticky sessions.
     pub sessions: Option<Box<KeptSessions>>,
+    /// Set while the endpoint is draining and [admits TCP connections](crate::pool::HeldDrain). It is examined again then.
+    pub held_drain_check: Option<Instant>,
 }
 
 impl EndpointState {
@@ -155,6 +157,7 @@ impl EndpointState {
             is_verified: false,
             probe_failure: None,
             sessions: None,
+            held_drain_check: None,
         }
     }
 
@@ -234,6 +237,10 @@ impl EndpointState {
         if is_new_incarnation || self.record.intent != InstanceStatus::Drain {
             self.sessions = None;
         }
+        if was_probed || self.record.intent == InstanceStatus::Serve {
+            self.endpoint.forget_drain();
+            self.held_drain_check = None;
+        }
         if is_new_incarnation {
             self.endpoint.vitals.reset();
             self.refresh_host();
@@ -259,13 +266,20 @@ impl EndpointState {
         self.unusable.is_none() && self.superseded.is_none() && self.record.intent == InstanceStatus::Serve
     }
 
-    /// Whether any request may be sent to the endpoint, even as a fallback or for a sticky session.
+    /// Whether any request may be sent to the endpoint, even as a fallback or in its drain.
     pub fn takes_requests(&self) -> bool {
-        self.is_probed() || self.sessions.is_some()
+        self.is_probed() || self.sessions.is_some() || self.held_drain_check.is_some()
+    }
+
+    /// Whether nothing speaks against sending it requests in its drain, in which it is not probed.
+    pub fn can_serve(&self) -> bool {
+        matches!(self.verdict, Verdict::Up | Verdict::Unproven)
+            && self.outlier.ejected_until().is_none()
+            && self.superseded.is_none()
     }
 
     /// Returns two deadlines: the next probe, and the next timer (end of ejection, removal as stale, slow-start step,
-    /// return of a superseded record, or check for idle sessions).
+    /// return of a superseded record, or check of a drain that still takes requests).
     pub fn due(&self, slow_start: Duration) -> [Option<Instant>; 2] {
         let awaits_probe = self.is_probed() && self.is_routed && self.probe_running.is_none();
         let timers = [
@@ -274,6 +288,7 @@ impl EndpointState {
             self.next_ramp(slow_start),
             self.superseded.as_ref().filter(|s| !s.is_duplicate).map(|s| s.until),
             self.sessions.as_ref().map(|sessions| sessions.check_at),
+            self.held_drain_check,
         ];
         [awaits_probe.then(|| self.probe_due.max(self.probe_not_before)), timers.into_iter().flatten().min()]
     }

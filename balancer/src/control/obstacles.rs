@@ -54,6 +54,8 @@ type Index = BTreeMap<(Arc<str>, u64), Arc<Endpoint>>;
 pub struct Obstacles {
     /// The `host:port` of the endpoints that were closed, until the control task takes them.
     pub closed: Vec<Arc<str>>,
+    /// The endpoints that are out of service and at which requests have been cut, by instance id.
+    pub with_cuts: BTreeMap<String, Arc<Endpoint>>,
     /// The obstacles as of the last [`Obstacles::update`]. At startup every instance has one, and a hash table would keep
     /// that size.
     current: BTreeMap<String, Obstacle>,
@@ -78,6 +80,7 @@ impl Obstacles {
     pub fn new(idle: mpsc::Sender<Arc<str>>) -> Obstacles {
         Obstacles {
             closed: Vec::new(),
+            with_cuts: BTreeMap::new(),
             current: BTreeMap::new(),
             touched: BTreeSet::new(),
             retired: Vec::new(),
@@ -157,6 +160,11 @@ impl Obstacles {
         let mut changes = Vec::new();
         for id in touched {
             let obstacle = self.obstacle(&id, endpoints.get(&id), routes);
+            // This follows the count of the requests, so a drain is never confirmed without its last cut.
+            match endpoints.get(&id).filter(|member| !member.is_probed() && member.endpoint.cut_count() > 0) {
+                Some(member) => self.with_cuts.insert(id.clone(), member.endpoint.clone()),
+                None => self.with_cuts.remove(&id),
+            };
             if obstacle.as_ref() != self.current.get(&id) {
                 self.set(&id, obstacle.clone());
                 changes.push((id, obstacle));
@@ -205,6 +213,9 @@ impl Obstacles {
                     .any(|s| s.matches(&record.service, &record.version))
                     || routes.subsets_of(&member.endpoint.service).any(|(subset, _)| record.is_in(subset));
                 return is_selected.then_some(Obstacle::NotReady(reason));
+            }
+            if member.held_drain_check.is_some() {
+                return Some(Obstacle::InUse("its TCP connections are still in use".into()));
             }
             if let Some(sessions) = &member.sessions {
                 let timeout = humantime::format_duration(sessions.idle_timeout);

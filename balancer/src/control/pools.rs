@@ -150,6 +150,11 @@ impl Pools {
         &self.table.pauses
     }
 
+    /// See [`Table::holds_for_replacement`].
+    pub fn holds_for_replacement(&self, service: &str) -> bool {
+        self.table.holds_for_replacement(service)
+    }
+
     /// Pauses or stops `service`, or resumes it if `mode` is `None`.
     pub fn set_pause(&mut self, service: &str, mode: Option<(Mode, PauseOwner)>) {
         let pauses = Arc::make_mut(&mut self.table.pauses);

@@ -95,8 +95,13 @@ impl Control {
             (timeout > DrainDeadline::default().duration())
                 .then_some(Notice::ResponseTimeout { service, timeout })
         });
+        let cuts = self.state.endpoints_with_cuts().map(|endpoint| Notice::Cut {
+            service: &endpoint.service,
+            id: &endpoint.id,
+            count: endpoint.cut_count(),
+        });
         self.participant.report(|report| {
-            report.set_notices(Topic::ResponseTimeouts, long_timeouts);
+            report.set_notices(Topic::Drains, long_timeouts.chain(cuts));
             for (id, obstacle) in obstacles {
                 match obstacle {
                     Some(Obstacle::NotReady(reason)) => report.not_ready(id, reason),

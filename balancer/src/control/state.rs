@@ -37,6 +37,7 @@ pub use super::endpoint_state::{Policy, ProbeConnection, ProbeResult};
 
 mod comparison;
 mod expired;
+mod held_drains;
 mod limits;
 mod pauses;
 mod records;
@@ -291,6 +292,7 @@ impl State {
                 continue;
             }
             self.settle(&id, now);
+            self.review_held_drain(&id, now);
             let changed = self.endpoints.change(&id, |member| {
                 let before = (member.ramp, member.outlier.ejected_until(), member.sessions.is_some());
                 member.ramp = member.ramp_at(self.policy.slow_start, now);
@@ -381,6 +383,11 @@ impl State {
     /// publishing that table. Returns `None` while the state is ahead of it.
     pub fn take_obstacles(&mut self, now: Instant) -> Option<Vec<(String, Option<Obstacle>)>> {
         (!self.has_changes()).then(|| self.obstacles.update(&self.endpoints, self.pools.routes(), now))
+    }
+
+    /// Iterates over the draining endpoints at which requests have been cut, as of [`State::take_obstacles`].
+    pub fn endpoints_with_cuts(&self) -> impl Iterator<Item = &Arc<Endpoint>> {
+        self.obstacles.with_cuts.values()
     }
 
     /// Returns the `host:port` of the endpoints that [`State::take_obstacles`] has closed since the last call.

@@ -6,12 +6,11 @@
 use std::task::Context;
 use std::time::{Duration, Instant};
 
-use flux_records::PauseOwner;
-
 use super::context::RequestContext;
 use super::message_boundary::{Format, MessageBoundary};
 use super::worker::DRAIN_REQUEST_TIMEOUT;
 use crate::net::deadline::Deadline;
+use crate::pool::DrainTimes;
 use crate::telemetry::access::reason::Reason;
 use crate::{clock, grpc};
 
@@ -24,6 +23,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The timer's setting while the endpoint is in service. The timer must be set for the worker to wake the task.
 const IN_SERVICE_RECHECK: Duration = Duration::from_secs(3600);
+
+/// The same while the control task has yet to decide about a TCP connection's drain, for which nothing wakes the task.
+const HELD_DRAIN_RECHECK: Duration = Duration::from_millis(100);
 
 /// What a stream has to do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,9 +94,11 @@ impl StreamDrain {
     /// Returns the current phase, and arranges for the task to be woken for the next one.
     pub fn phase(&mut self, cx: &mut Context<'_>, context: &RequestContext) -> Phase {
         if self.closing_since.is_none() {
-            let Ends { early, at_limit } = self.ends(context);
-            let close_at = earliest([early, at_limit]).unwrap_or_else(|| clock::now() + IN_SERVICE_RECHECK);
-            if self.timer.poll(cx, close_at).is_pending() {
+            let Ends { early, at_limit, is_provisional } = self.ends(context);
+            let recheck_at =
+                clock::now() + if is_provisional { HELD_DRAIN_RECHECK } else { IN_SERVICE_RECHECK };
+            let wake_at = earliest([early, at_limit]).map_or(recheck_at, |end| end.min(recheck_at));
+            if self.timer.poll(cx, wake_at).is_pending() {
                 return Phase::Open;
             }
         }
@@ -104,16 +108,18 @@ impl StreamDrain {
         if self.timer.poll(cx, since + timeout).is_ready() { Phase::Overdue } else { Phase::Closing }
     }
 
-    /// Records that the balancer has ended the stream. Returns whether that has cut a request.
+    /// Records that the balancer has ended the stream. Returns whether that has interrupted a message, so that the peers
+    /// must get a reset.
     pub fn record_end(&self, context: &mut RequestContext) -> bool {
         context.set_reason(Reason::Drained);
+        if self.kind.reconnects() {
+            return false;
+        }
+        // A connection between two queries counts too, because it may be in a transaction.
+        context.metrics.count_cut();
         let is_between_queries = matches!(self.kind, StreamKind::Tcp(activity) if activity.is_answered())
             && self.ends(context).early.is_some_and(|at| at <= clock::now());
-        let is_cut = !self.kind.reconnects() && !is_between_queries;
-        if is_cut {
-            context.metrics.count_cut();
-        }
-        is_cut
+        !is_between_queries
     }
 
     fn ends(&self, context: &RequestContext) -> Ends {
@@ -132,22 +138,27 @@ impl StreamDrain {
         };
         let at_limit = draining.map(|since| since + deadline);
         let reconnect_at = earliest([draining.map(|since| since + reconnect_after), stopping]);
-        let early = match self.kind {
-            StreamKind::Reconnecting => reconnect_at,
-            StreamKind::Tcp(activity) => {
-                let when_quiet = reconnect_at.zip(activity.quiet_at()).map(|(due, quiet)| due.max(quiet));
-                let when_held =
-                    draining.zip(latest.table.pauses.get(&endpoint.service)).and_then(|(since, pause)| {
-                        // An operator may resume the service before the connection has to end.
-                        let stops_first = pause.owner != PauseOwner::Operator;
-                        let when_idle = activity.idle_for(reconnect_after).filter(|_| stops_first);
-                        earliest([when_idle, activity.held_end(since, reconnect_after)])
-                    });
-                earliest([when_quiet, when_held])
-            }
-            _ => None,
+        let StreamKind::Tcp(activity) = self.kind else {
+            let early = reconnect_at.filter(|_| self.kind == StreamKind::Reconnecting);
+            return Ends { early, at_limit, is_provisional: false };
         };
-        Ends { early, at_limit }
+        let when_quiet =
+            |due: Option<Instant>| due.zip(activity.quiet_at()).map(|(due, quiet)| due.max(quiet));
+        let held = endpoint.held_drain();
+        // While the copy gets new connections, an early end would only make the client reconnect to it.
+        if held.is_some_and(|drain| drain.admits_connections && clock::now() < drain.times.closing) {
+            return Ends { early: when_quiet(stopping), at_limit: None, is_provisional: true };
+        }
+        let times = held.map(|drain| drain.times).or(draining.map(|since| DrainTimes::new(since, deadline)));
+        // The next copy waits for this connection, so its idle time before the drain counts too.
+        let when_idle = held.and_then(|_| activity.idle_for(reconnect_after));
+        let when_busy = times.and_then(|times| activity.busy_end(self.opened, times));
+        Ends {
+            early: earliest([when_quiet(reconnect_at), when_idle, when_busy]),
+            at_limit: times.map(|times| times.deadline),
+            // The pause of a replacement arrives before its drain.
+            is_provisional: held.is_none() && latest.table.holds_for_replacement(&endpoint.service),
+        }
     }
 }
 
@@ -158,9 +169,11 @@ struct Ends {
     early: Option<Instant>,
     /// Because its time is up.
     at_limit: Option<Instant>,
+    /// Whether these may change without a wake-up.
+    is_provisional: bool,
 }
 
-fn earliest(times: [Option<Instant>; 2]) -> Option<Instant> {
+fn earliest<const N: usize>(times: [Option<Instant>; N]) -> Option<Instant> {
     times.into_iter().flatten().min()
 }
 

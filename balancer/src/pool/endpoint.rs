@@ -12,6 +12,7 @@ use flux_records::deadline::DrainDeadline;
 use tokio::sync::mpsc;
 
 use super::address::Address;
+use super::connections::{ConnectionUse, HeldDrain};
 use super::host::Host;
 use super::latency::Latency;
 use super::networks::AllowedNetworks;
@@ -56,6 +57,8 @@ pub struct Endpoint {
     pub tls: Option<Box<TlsTarget>>,
     /// The index of the host's address that last accepted a connection.
     pub preferred_address: AtomicUsize,
+    /// How much its TCP connections are used.
+    pub connections: ConnectionUse,
     details: RwLock<Details>,
     version_key: AtomicU64,
     /// See [`Endpoint::close`].
@@ -82,6 +85,9 @@ struct Details {
     /// See [`Endpoint::note`].
     note: Option<Box<str>>,
     deadline: DrainDeadline,
+    held_drain: Option<Box<HeldDrain>>,
+    /// The number of requests that its drain has cut.
+    cut: u32,
     /// The time that its slowest recent response took, and when that is forgotten.
     slowest: Option<(Duration, Instant)>,
 }
@@ -119,6 +125,7 @@ impl Endpoint {
             networks: AllowedNetworks::default(),
             tls: None,
             preferred_address: AtomicUsize::new(0),
+            connections: ConnectionUse::default(),
             details: RwLock::default(),
             version_key: AtomicU64::new(mix(hash(service.as_bytes()))),
             closed: AtomicBool::new(false),
@@ -205,6 +212,32 @@ impl Endpoint {
     /// Sets the result of [`Endpoint::deadline`].
     pub fn set_deadline(&self, deadline: DrainDeadline) {
         self.details_mut().deadline = deadline;
+    }
+
+    /// Returns the state of its drain, if that began while its service was waiting for another copy.
+    pub fn held_drain(&self) -> Option<HeldDrain> {
+        self.details().held_drain.as_deref().copied()
+    }
+
+    /// Sets the result of [`Endpoint::held_drain`].
+    pub fn set_held_drain(&self, drain: HeldDrain) {
+        self.details_mut().held_drain = Some(Box::new(drain));
+    }
+
+    /// Counts a request that a drain has cut. Call it before the request frees its slot.
+    pub fn record_cut(&self) {
+        self.details_mut().cut += 1;
+    }
+
+    /// Returns the number of requests that its drain has cut.
+    pub fn cut_count(&self) -> u32 {
+        self.details().cut
+    }
+
+    /// Forgets the last drain or pause, because the instance is or has just been in service.
+    pub fn forget_drain(&self) {
+        let mut details = self.details_mut();
+        (details.held_drain, details.cut) = (None, 0);
     }
 
     /// Sets the service's limit on requests in flight.
@@ -403,7 +436,7 @@ impl Endpoint {
 static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// Returns the milliseconds since `EPOCH`. Wraps after 49 days, which [`Latency`] tolerates.
-fn clock_ms(now: Instant) -> u32 {
+pub(super) fn clock_ms(now: Instant) -> u32 {
     now.saturating_duration_since(*EPOCH).as_millis() as u32
 }
 

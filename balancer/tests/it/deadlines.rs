@@ -2,7 +2,6 @@
 
 use std::io::ErrorKind;
 use std::net::SocketAddr;
-use std::time::Duration;
 
 use http::Method;
 use nix::sys::signal::Signal;
@@ -25,12 +24,6 @@ const EVENTS: &str =
 /// Sends the start of the response that the path names, and the rest after `release`.
 async fn serve(mut connection: Connection, release: CancellationToken) {
     let Some(head) = connection.request().await else { return };
-    if head.starts_with("GET /pool ") {
-        while connection.request().await.is_some() {
-            connection.send("r").await;
-        }
-        return;
-    }
     let (start, rest) = match head.split(' ').nth(1).unwrap() {
         "/events" => (EVENTS, "1\r\nb\r\n0\r\n\r\n"),
         "/until-close" => ("HTTP/1.0 200 OK\r\n\r\na", ""),
@@ -156,40 +149,6 @@ async fn close_of_an_instance_that_gave_up_its_drain_does_not_complete_a_body() 
         system.release.cancel();
         assert_eq!(answer.await.unwrap().is_err(), gives_up);
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
-async fn deploy_that_stops_first_does_not_wait_for_a_connection_that_has_long_been_quiet() {
-    let system = System::start("").await;
-    let quiet = system.quiet_connection().await;
-    tokio::time::sleep(Duration::from_secs(10)).await;
-    let stalled = open(system.lb.listeners[1], "GET /events HTTP/1.1\r\n\r\n").await;
-    system.await_requests(2).await;
-    let pause = serde_json::from_slice(flux_records::Pause::OF_DEPLOY).unwrap();
-    pauses::set(&system.registry, "web", Some(pause)).await;
-    assert!(rest(quiet).await.is_ok());
-    // The gap in this response becomes long enough to look quiet.
-    tokio::time::sleep(Duration::from_secs(3)).await;
-    system.release.cancel();
-    assert!(rest(stalled).await.unwrap().ends_with(b"0\r\n\r\n"));
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn deploy_that_stops_first_closes_a_busy_pool_but_waits_for_a_running_query() {
-    let system = System::start("reconnectAfter: 2s").await;
-    let mut pooled = open(system.lb.listeners[1], "GET /pool HTTP/1.1\r\n\r\n").await;
-    let running = system.busy_connection().await;
-    system.await_requests(2).await;
-    system.drain("1h");
-    let pause = serde_json::from_slice(flux_records::Pause::OF_DEPLOY).unwrap();
-    pauses::set(&system.registry, "web", Some(pause)).await;
-    eventually("the pool's connection is closed", async || {
-        pooled.write_all(b"GET /pool HTTP/1.1\r\n\r\n").await.is_err() || pooled.read_u8().await.is_err()
-    })
-    .await;
-    system.release.cancel();
-    assert!(rest(running).await.unwrap().starts_with(b"HTTP/1.1 200"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -55,6 +55,7 @@ mod site;
 mod smuggling;
 mod tag_routes;
 mod tcp;
+mod tcp_drains;
 mod tls_backend;
 mod traces;
 mod upstream_tls;

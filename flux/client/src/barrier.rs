@@ -7,6 +7,8 @@ mod report;
 use std::sync::Arc;
 use std::time::Duration;
 
+use flux_records::deadline::describe_cut;
+use flux_records::{Notice, Topic};
 use proto::registry::v1 as wire;
 use tokio::time::{Instant, sleep};
 
@@ -14,6 +16,7 @@ use self::budget_wait::BudgetWait;
 use self::in_use::InUseSince;
 pub use self::report::{BarrierOutcome, BarrierReport, Budget, Unconfirmed};
 use crate::failover::{Dispatcher, final_error};
+use crate::tables::notices;
 use crate::transport::call::Call;
 use crate::{Code, Error};
 
@@ -132,13 +135,19 @@ impl Barrier {
         let mut budget_wait = BudgetWait::new(last_response);
         let mut in_use = InUseSince::default();
         let mut may_have_drained = false;
+        // Only a drain that has waited for requests can have cut any, so most drains need no further call.
+        let mut has_waited = false;
         // The last report that waited for `min_drain`, and when that time ends.
         let mut min_drain: Option<(BarrierReport, Instant)> = None;
         loop {
             let sent_at = Instant::now();
             match Box::pin(self.poll(end.saturating_duration_since(sent_at))).await {
+                Ok(report) if report.is_confirmed() && has_waited => {
+                    return Ok(Box::pin(self.add_cuts(report)).await);
+                }
                 Ok(report) if report.is_confirmed() => return Ok(report),
                 Ok(report) => {
+                    has_waited = true;
                     last_response = Instant::now();
                     may_have_drained = report.outcome != BarrierOutcome::BudgetNotMet;
                     if budget_wait.restarts_deadline(
@@ -173,6 +182,25 @@ impl Barrier {
             }
             sleep(RETRY_PAUSE.saturating_sub(sent_at.elapsed())).await;
         }
+    }
+
+    /// Adds what the balancers have cut to the `report` of a confirmed drain. A failure to ask does not fail the drain.
+    async fn add_cuts(&self, mut report: BarrierReport) -> BarrierReport {
+        let (Subject::Drained { id, .. } | Subject::Retired { id }) = &self.subject else { return report };
+        let mut request = wire::ListReportsRequest::default();
+        request.table = Topic::Drains.table().as_str().to_owned();
+        let Ok(answer) = self.dispatcher.call_with_timeout(request, CALL_TIMEOUT_MIN).await else {
+            return report;
+        };
+        let counts = answer.value.reports.iter().flat_map(notices).filter_map(|notice| match notice {
+            Notice::Cut { id: instance, count, .. } if instance == id => Some(count),
+            _ => None,
+        });
+        report.cut = counts.fold(0, u32::saturating_add);
+        if report.cut > 0 {
+            report.warnings.push(format!("the balancers {}", describe_cut(report.cut)));
+        }
+        report
     }
 
     /// Returns whether `error` counts as an outage of the registry. A retirement outlasts an access error, as the lease does.

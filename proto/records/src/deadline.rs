@@ -16,6 +16,9 @@ impl DrainDeadline {
     /// The longest deadline that follows from a response timeout.
     const PENDING_MAX: Duration = Duration::from_mins(10);
 
+    /// The longest drain while requests are held. They wait for two minutes, and the next copy needs time to start.
+    pub const HELD_MAX: Duration = Duration::from_secs(90);
+
     /// Reads the value of [`DEADLINE_KEY`]. One that is not a duration gives the longest deadline, which cuts the least.
     pub fn from_label(label: Option<&str>) -> DrainDeadline {
         DrainDeadline(label.map(|text| humantime::parse_duration(text).unwrap_or(Self::MAX)))
@@ -38,6 +41,15 @@ impl DrainDeadline {
             None => response_timeout.clamp(Self::DEFAULT, Self::PENDING_MAX),
         }
     }
+}
+
+/// Describes `count` requests that the balancers have cut in a drain. The text follows the subject of a sentence.
+pub fn describe_cut(count: impl Into<u64>) -> String {
+    let what = match count.into() {
+        1 => "1 call or busy TCP connection".to_owned(),
+        count => format!("{count} calls or busy TCP connections"),
+    };
+    format!("cut {what}; for more time, raise --deadline of `run` or `install`")
 }
 
 #[cfg(test)]

@@ -46,6 +46,8 @@ pub enum Notice<'a> {
     TcpDeploy { service: &'a str },
     /// A draining instance of a service still has requests, and a route lets them await their response for this long.
     ResponseTimeout { service: &'a str, timeout: Duration },
+    /// The balancer has cut `count` calls, streams or busy TCP connections in the drain of the instance `id`.
+    Cut { service: &'a str, id: &'a str, count: u32 },
     /// The ids of the balancer's sealing keys, in the order of its file.
     SealKeys { ids: Vec<&'a str> },
     /// No route of the balancer needs the stored certificate `id`, which is `NAME/AUTHORITY`.
@@ -81,8 +83,8 @@ pub enum Topic<'a> {
     ClosedPorts,
     /// [`Notice::TcpDeploy`].
     TcpDeploys,
-    /// [`Notice::ResponseTimeout`].
-    ResponseTimeouts,
+    /// [`Notice::ResponseTimeout`] and [`Notice::Cut`].
+    Drains,
     /// All notices about certificates, and the problems of their rows.
     Certificates,
     /// [`Notice::SealKeys`].

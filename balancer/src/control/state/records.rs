@@ -161,6 +161,7 @@ impl State {
         }
         if starts_draining {
             self.keep_sessions(&id, now);
+            self.begin_held_drain(&id, now);
         }
     }
 
@@ -217,10 +218,7 @@ impl State {
     fn keep_sessions(&mut self, id: &str, now: Instant) {
         let routes = self.pools.routes();
         self.endpoints.change(id, |member| {
-            let can_serve = matches!(member.verdict, Verdict::Up | Verdict::Unproven)
-                && member.outlier.ejected_until().is_none()
-                && member.superseded.is_none();
-            let timeout = sessions::idle_timeout(routes, &member.record).filter(|_| can_serve);
+            let timeout = sessions::idle_timeout(routes, &member.record).filter(|_| member.can_serve());
             member.sessions =
                 timeout.map(|timeout| Box::new(KeptSessions::new(&member.endpoint, timeout, now)));
         });

@@ -26,6 +26,9 @@ pub struct BarrierReport {
     pub warnings: Vec<String>,
     /// Set if the outcome is [`BarrierOutcome::BudgetNotMet`].
     pub budget: Option<Budget>,
+    /// The number of calls, streams and busy TCP connections that the balancers have cut to end a drain. A warning names it too.
+    #[serde(skip)]
+    pub cut: u32,
     /// What is left of the deadline for the requests of the participant that has applied a drain last.
     #[serde(skip)]
     pub(crate) time_left: Duration,
@@ -109,6 +112,7 @@ impl From<wire::BarrierResponse> for BarrierReport {
             lost: convert(response.lost),
             warnings: response.warnings,
             budget: response.budget.map(|wire::Budget { min_ready, ready }| Budget { min_ready, ready }),
+            cut: 0,
             time_left: Duration::ZERO,
         }
     }

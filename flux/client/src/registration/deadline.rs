@@ -45,7 +45,7 @@ pub(crate) async fn response_timeout(dispatcher: &Dispatcher, service: &str) -> 
 /// Asks the balancers, because the registry does not know the routes in their files.
 async fn timeout_of_routes(dispatcher: &Dispatcher, service: &str) -> Option<Duration> {
     let mut request = wire::ListReportsRequest::default();
-    request.table = Topic::ResponseTimeouts.table().as_str().to_owned();
+    request.table = Topic::Drains.table().as_str().to_owned();
     let reports = dispatcher.call(request).await.ok()?.value.reports;
     let timeouts = reports.iter().flat_map(notices).filter_map(|notice| match notice {
         Notice::ResponseTimeout { service: name, timeout } if name == service => Some(timeout),

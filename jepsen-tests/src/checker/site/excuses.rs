@@ -24,6 +24,10 @@ const DETECTION: u64 = 20 * SECOND;
 const EXIT: u64 = 4 * SECOND;
 /// The time that a balancer gives a stream to close, before it aborts the stream.
 const CLOSING: u64 = 5 * SECOND;
+/// The last part of a drain, in which a busy TCP connection closes once its query has a response.
+const LAST_QUERIES: u64 = 5 * SECOND;
+/// The least time of a TCP connection that a copy gets during its drain.
+const LATE_CONNECTION: u64 = 4 * SECOND;
 /// The time by which a timer of the balancer may seem early, because it reads a coarse clock.
 const TIMER_ERROR: u64 = SECOND / 10;
 /// The time for which a pick waits for an instance, which is the SDK's default call timeout.
@@ -195,11 +199,11 @@ impl Failure<'_> {
             Some(Excuse::BalancerCrashed)
         } else if self.is_open_at_crash_of(copy) {
             Some(Excuse::CopyCrashed)
-        } else if self.request.kind.reconnects() && self.may_have_to_reconnect(copy)
-            || self.is_closed_between_held_queries(copy)
-        {
+        } else if self.request.kind.reconnects() && self.may_have_to_reconnect(copy) {
             Some(Excuse::Reconnects)
-        } else if !self.request.kind.reconnects() && self.is_past_deadline() {
+        } else if !self.request.kind.reconnects() && self.is_past_deadline()
+            || self.is_closed_between_queries(copy)
+        {
             Some(Excuse::PastDeadline)
         } else if self.has_faulty_link(copy.host, during) {
             Some(Excuse::CopyUnreachable)
@@ -259,18 +263,19 @@ impl Failure<'_> {
         self.request.lasted() >= time && may_drain_at(end - time) && may_drain_at(end - time.min(CLOSING))
     }
 
-    /// While new connections are held or refused, a busy one also closes after `reconnectAfter`, once its query has a response.
-    fn is_closed_between_held_queries(&self, copy: &Process) -> bool {
+    /// Returns whether a busy TCP connection has ended between two queries, in the last seconds of a drain. If the copy
+    /// stops first, the connection may be younger than that drain.
+    fn is_closed_between_queries(&self, copy: &Process) -> bool {
         let end = self.request.during.end;
-        let lately = end.saturating_sub(SLACK)..end;
-        let states = View { during: lately.clone(), ..self.view() }.states();
-        let is_held =
-            self.is_held_by_deploy(&lately) || states.values.iter().any(|state| *state != State::Running);
+        let time = self.log.layout.deadline_s * SECOND - LAST_QUERIES - TIMER_ERROR;
+        let drained_by = end.saturating_sub(time);
+        let has_come_late = self.request.lasted() + TIMER_ERROR >= LATE_CONNECTION
+            && self.is_held_by_deploy(&(end.saturating_sub(SLACK)..end))
+            && self.may_drain(copy, &(drained_by.saturating_sub(SLACK)..drained_by));
         let query = self.log.deliveries_of(self.request).last();
         self.request.kind == Kind::BusyConnection
             && query.is_some_and(|query| end + TIMER_ERROR >= query.at + PART_INTERVAL.as_nanos() as u64)
-            && is_held
-            && self.has_outlasted(copy, RECONNECT_AFTER - TIMER_ERROR)
+            && (self.has_outlasted(copy, time) || has_come_late)
     }
 
     fn may_have_to_reconnect(&self, copy: &Process) -> bool {

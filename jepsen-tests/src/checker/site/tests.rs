@@ -542,14 +542,18 @@ fn drain_ends_only_clients_that_reconnect_before_the_deadline() {
     deployed().ended(28..35, Kind::Events, Ending::Shortened).gives("Reconnects");
     deployed().ended(28..31, Kind::Events, Ending::Shortened).gives("Whole");
     deployed().ended(10..20, Kind::WebSocket, Ending::Broken).gives("Whole");
-    deployed().ended(28..35, Kind::BusyConnection, Ending::Broken).gives("Whole");
-    let held = || {
-        Site::new().deployed("v2", "deploy --stop-first").ended(28..35, Kind::BusyConnection, Ending::Broken)
-    };
-    held().delivered(34, WEB_1).gives("Reconnects");
-    held().delivered(35, WEB_1).gives("Whole");
+    let busy =
+        |line, during| Site::new().deployed("v2", line).ended(during, Kind::BusyConnection, Ending::Broken);
+    for line in ["deploy", "deploy --stop-first"] {
+        busy(line, 28..34).delivered(33, WEB_1).gives("Whole");
+        busy(line, 30..36).delivered(35, WEB_1).gives("PastDeadline");
+        busy(line, 30..36).delivered(36, WEB_1).gives("Whole");
+    }
+    busy("deploy --stop-first", 33..37).delivered(36, WEB_1).gives("PastDeadline");
+    busy("deploy --stop-first", 34..37).delivered(36, WEB_1).gives("Whole");
+    busy("deploy", 33..37).delivered(36, WEB_1).gives("Whole");
     let stopped = Site::new().set(30, Web, Setting::State(State::Stopped));
-    stopped.ended(28..35, Kind::BusyConnection, Ending::Broken).delivered(34, WEB_1).gives("Reconnects");
+    stopped.ended(30..36, Kind::BusyConnection, Ending::Broken).delivered(35, WEB_1).gives("PastDeadline");
     deployed().ended(34..39, Kind::Answer, Ending::Broken).gives("Whole");
     deployed().failed(34).lasting(4).of_kind(Kind::UnaryCall).delivered(34, WEB_1).gives("Whole");
     deployed().ended(28..39, Kind::LongAnswer, Ending::Broken).gives("PastDeadline");

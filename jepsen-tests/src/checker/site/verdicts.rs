@@ -36,7 +36,8 @@ pub enum Excuse {
     BalancerRestarted,
     /// A WebSocket, the event stream of a GET or a quiet TCP connection was ended by a drain or a restart.
     Reconnects,
-    /// The request outlasted the `--deadline` of its copy, or the `drainGrace` of its balancer.
+    /// The request outlasted the `--deadline` of its copy, or the `drainGrace` of its balancer. A busy TCP connection
+    /// may end in the last seconds of that deadline.
     PastDeadline,
     /// The copy that had the session in its memory was being replaced, or was drained, dead or unreachable.
     SessionMoved,

@@ -15,8 +15,10 @@ const EXPIRED: &str = "expired";
 const OVERLOADED: &str = "overloaded";
 const REFUSED: &str = "refused";
 
-// In `Table::Placements`, this follows the service. The service's own token can therefore read it.
+// In `Table::Placements`, a key starts with the service and ends with one of these. The service's own token can therefore
+// read it.
 const RESPONSE_TIMEOUT: &str = "\tresponse-timeout";
+const CUT: &str = "\tcut";
 
 // The prefixes of the keys in `Table::Hosts`.
 const POLICY: &str = "policy/";
@@ -96,6 +98,9 @@ impl<'a> Notice<'a> {
             Notice::ResponseTimeout { service, timeout } => {
                 encoded(Placements, format!("{service}{RESPONSE_TIMEOUT}"), &timeout.as_millis().to_string())
             }
+            Notice::Cut { service, id, count } => {
+                encoded(Placements, format!("{service}\t{id}{CUT}"), &count.to_string())
+            }
             Notice::SealKeys { ids } => encoded(Certificates, SEAL_KEYS.to_owned(), &ids.join(" ")),
             Notice::UnusedCertificate { id } => {
                 encoded(Certificates, format!("{STATUS_PREFIX}{id}"), "unused")
@@ -124,10 +129,7 @@ impl<'a> Notice<'a> {
             },
             Table::Claims => decode_balancer(key, text),
             Table::Certificates => decode_certificate(key, text),
-            Table::Placements => Some(Notice::ResponseTimeout {
-                service: key.strip_suffix(RESPONSE_TIMEOUT)?,
-                timeout: Duration::from_millis(text.parse().ok()?),
-            }),
+            Table::Placements => decode_drain(key, text),
             Table::Pauses | Table::Orders => None,
         }
     }
@@ -152,6 +154,14 @@ fn decode_traffic<'a>(key: &'a str, text: &'a str) -> Option<Notice<'a>> {
         }
         Some(_) => None,
     }
+}
+
+fn decode_drain<'a>(key: &'a str, text: &str) -> Option<Notice<'a>> {
+    if let Some(service) = key.strip_suffix(RESPONSE_TIMEOUT) {
+        return Some(Notice::ResponseTimeout { service, timeout: Duration::from_millis(text.parse().ok()?) });
+    }
+    let (service, id) = key.strip_suffix(CUT)?.split_once(KEY_SEPARATOR)?;
+    Some(Notice::Cut { service, id, count: text.parse().ok()? })
 }
 
 fn decode_route<'a>(key: &'a str, text: &'a str) -> Option<Notice<'a>> {
@@ -209,7 +219,7 @@ impl Topic<'_> {
             Topic::Traffic | Topic::TrafficOf(_) => Table::Deploys,
             Topic::RoutesOf(_) => Table::Routes,
             Topic::Policies | Topic::Settings => Table::Hosts,
-            Topic::ResponseTimeouts => Table::Placements,
+            Topic::Drains => Table::Placements,
             Topic::Balancer
             | Topic::FloatingAddresses
             | Topic::OtherClusters
@@ -222,7 +232,7 @@ impl Topic<'_> {
     /// Returns the prefix of their keys.
     pub fn prefix(self) -> String {
         match self {
-            Topic::Traffic | Topic::Balancer | Topic::Certificates | Topic::ResponseTimeouts => String::new(),
+            Topic::Traffic | Topic::Balancer | Topic::Certificates | Topic::Drains => String::new(),
             Topic::TrafficOf(service) => format!("{service}\t"),
             Topic::RoutesOf(service) => format!("{service}\t\t"),
             Topic::Policies => POLICY.to_owned(),

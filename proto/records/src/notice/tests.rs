@@ -1,5 +1,5 @@
 use super::*;
-use crate::Table::{Certificates, Claims, Deploys, Hosts, Pauses, Routes};
+use crate::Table::{Certificates, Claims, Deploys, Hosts, Pauses, Placements, Routes};
 use crate::floating::{GuardStatus, Obstacle};
 
 /// Balancers, nodes and commands of different releases exchange these, so a row of this table must never change.
@@ -41,6 +41,7 @@ fn notices_keep_their_released_encodings() {
         (Notice::KeptInternal { service }, Topic::Balancer, Claims, "kept-internal/web", "the registry has lost the setting"),
         (Notice::ClosedPort { service, reason: "in use" }, Topic::ClosedPorts, Claims, "tcp-port\tweb", "in use"),
         (Notice::TcpDeploy { service }, Topic::TcpDeploys, Claims, "tcp-service\tweb", "only connections are judged"),
+        (Notice::Cut { service, id: "a", count: 2 }, Topic::Drains, Placements, "web\ta\tcut", "2"),
         (Notice::SealKeys { ids: vec!["k1", "k2"] }, Topic::SealKeys, Certificates, "keys", "k1 k2"),
         (Notice::UnusedCertificate { id: "a.test/ca" }, Topic::Certificates, Certificates, "name/a.test/ca", "unused"),
         (Notice::ExcludedHost { host, reason: "local" }, Topic::ExcludedHosts, Certificates, "excluded/a.test", "local"),

@@ -11,7 +11,7 @@ mod view;
 
 use std::time::Duration;
 
-use flux_records::{follow::TaskState, level_5};
+use flux_records::{deadline::describe_cut, follow::TaskState, level_5};
 use registry_catalog::{
     LEVEL_5, LEVEL_8,
     deploys::{DeployOutcome, Phase, StartStep},
@@ -280,11 +280,7 @@ impl RunningDeploy {
             }
             Decision::End => {
                 if self.cut > 0 {
-                    let calls = if self.cut == 1 { "call" } else { "calls" };
-                    rows.latest().note(format!(
-                        "the balancers cut {} {calls} in flight; to avoid that, raise --deadline of `run` or `install`",
-                        self.cut
-                    ));
+                    rows.latest().note(format!("the balancers {}", describe_cut(self.cut)));
                 }
                 finish::summarise(&mut rows, view, &self.progress.hosts);
                 rows.end(view.fleet.catalog, view.at_ms);

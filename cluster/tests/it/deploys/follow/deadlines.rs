@@ -3,11 +3,12 @@
 use std::{net::SocketAddr, time::Duration};
 
 use cluster::Options;
+use flux::Status;
 use testkit::ports::free_address;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::TcpStream,
-    time::timeout,
+    time::{sleep, timeout},
 };
 
 use super::{Site, one_node};
@@ -82,5 +83,48 @@ fn client_and_operator_both_learn_of_a_cut() {
         let output = messages(&site, &format!("drain {id} --wait")).await;
         assert!(output.contains("1 request in flight") && output.contains("raise --deadline"), "{output}");
         assert!(response(busy).await.is_err());
+    });
+}
+
+/// Sends a request on `stream`, and returns whether it got a response.
+async fn query(stream: &mut TcpStream) -> bool {
+    stream.write_all(b"GET / HTTP/1.1\r\nHost: web\r\n\r\n").await.is_ok()
+        && timeout(TIMEOUT, stream.read(&mut [0; 1024]))
+            .await
+            .expect("it ends")
+            .is_ok_and(|length| length > 0)
+}
+
+#[test]
+fn busy_connection_delays_no_new_one_when_the_copy_stops_first_and_is_counted() {
+    let internal = free_address();
+    let port = SocketAddr::new(internal.ip(), 6432);
+    with_cluster(site("follow_busy", internal), async |cluster| {
+        let flags =
+            "--version lock1 --internal --tcp-port 6432 --health-path /health --deadline 10s --stop-first";
+        let site = Site::start(cluster, 1, flags).await;
+        let connect = async || {
+            eventually("the port is open", TIMEOUT, async || TcpStream::connect(port).await.ok()).await
+        };
+        for command in [reload(&site), "restart web --hold 1s".to_owned()] {
+            let mut pooled = connect().await;
+            let clients = async {
+                let mut served_in_drain = 0;
+                while query(&mut pooled).await {
+                    let instances = site.registry.list(Some("web")).await.unwrap().value;
+                    let is_draining = instances.iter().any(|instance| instance.status == Status::Draining);
+                    assert!(query(&mut connect().await).await, "a new connection has failed");
+                    served_in_drain += u32::from(is_draining);
+                    sleep(Duration::from_millis(200)).await;
+                }
+                served_in_drain
+            };
+            let (output, served_in_drain) = tokio::join!(site.command(&command).wait_with_output(), clients);
+            // A connection that waits for the next copy is the last one of the loop.
+            assert!(served_in_drain > 1, "{command}");
+            let output = output.expect("it is our child");
+            let text = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
+            assert!(output.status.success() && text.contains("cut 1 call or busy TCP connection"), "{text}");
+        }
     });
 }

@@ -32,6 +32,8 @@ pub(crate) enum Event {
     Note(String),
     /// A sentence about the requests that a stop cuts, for the result of the deploy or the reload.
     Cut(String),
+    /// The balancers have cut this number of requests to end the drain. They tell a deploy themselves.
+    CutByBalancers(u32),
     /// The work has failed, or the copy did not start or has exited without being asked to.
     Failed {
         failure: Failure,

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use failpoints::Bug;
 use flux_plan::{Action, Cause, Dismissal, Health, Role, Start, Work};
+use flux_records::deadline::describe_cut;
 use flux_records::follow::HealthReport;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
@@ -287,6 +288,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                 self.note_cut_of_reload(&text);
                 self.plan.note(text);
             }
+            (Event::CutByBalancers(count), _) => self.note_cut_of_reload(&describe_cut(count)),
             (Event::Kept(kept), _) => self.plan.kept(id, kept),
             (Event::Healthy(identity), Some(copy)) => {
                 copy.identity = Some(identity);

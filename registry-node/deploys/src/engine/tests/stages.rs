@@ -228,7 +228,9 @@ fn timeouts_are_blamed_only_after_the_warm_up_and_cut_calls_are_named() {
         assert_eq!(world.latest().reason, reason);
         assert_eq!(
             world.latest().notes,
-            ["the balancers cut 1 call in flight; to avoid that, raise --deadline of `run` or `install`"]
+            [
+                "the balancers cut 1 call or busy TCP connection; for more time, raise --deadline of `run` or `install`"
+            ]
         );
     }
 }

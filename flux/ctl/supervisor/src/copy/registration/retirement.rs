@@ -19,9 +19,6 @@ const REGISTRATION_WAIT: Duration = Duration::from_secs(2);
 /// How long a stop waits for the registration of a copy that may be serving. A drain outlasts an outage for as long.
 const SUCCESSOR_WAIT: Duration = Duration::from_secs(10);
 
-/// The longest drain while requests are held. They wait for two minutes, and the next copy needs time to start.
-const HELD_DRAIN_MAX: Duration = Duration::from_secs(90);
-
 /// The time that requests have at a dismissed copy whose slot is served meanwhile. A response that keeps sending may be the
 /// reason for its silence, and the balancers' own timeouts end the requests that make no progress.
 const DISMISSED_DRAIN_TIME: Duration = Duration::from_mins(10);
@@ -30,8 +27,8 @@ const DISMISSED_DRAIN_TIME: Duration = Duration::from_mins(10);
 pub(crate) enum Drained {
     /// The copy has never been registered, and no balancer knows its address.
     Unregistered,
-    /// The barrier has waited for all participants but these.
-    Without(PassedOver),
+    /// The barrier has waited for all participants but these. The number is that of the requests that the balancers have cut.
+    Without(PassedOver, u32),
     /// A balancer may still have requests for the copy.
     Partly(Option<Cut>),
     /// The registry has failed, and the drain must be repeated. See [`Drain::awaits_registry`].
@@ -111,7 +108,7 @@ impl CopyRegistration<'_, '_> {
         let Run { grace, drain, .. } = self.launch.flags;
         self.log("draining");
         let progress = |report: &BarrierReport| self.progress(&report.to_string());
-        let limit = if holds_requests { HELD_DRAIN_MAX } else { Duration::MAX };
+        let limit = if holds_requests { DrainDeadline::HELD_MAX } else { Duration::MAX };
         let times = (self.launch.flags.deadline(), limit);
         let client = &self.session.client;
         let (mut result, mut deadline) =
@@ -131,7 +128,7 @@ impl CopyRegistration<'_, '_> {
         result.iter().flat_map(caveats).for_each(|caveat| self.log(&caveat));
         let id = &self.instance.id;
         let mut drained = match &result {
-            Ok(report) if report.is_confirmed() => Drained::Without(PassedOver::by(report)),
+            Ok(report) if report.is_confirmed() => Drained::Without(PassedOver::by(report), report.cut),
             _ => Drained::Partly(None),
         };
         match result {

@@ -50,14 +50,18 @@ async fn drain_and_keep(
         wait.passed_over = PassedOver::default();
         let force = drain.force || wait.kept.is_some();
         let awaits_registry = drain.awaits_registry && !released.is_cancelled() && Instant::now() < end;
-        let cut = match entry.drain(Drain { force, awaits_registry, ..drain }).await {
+        let drained = entry.drain(Drain { force, awaits_registry, ..drain }).await;
+        if let Drained::Without(_, count @ 1..) = drained {
+            context.send(Event::CutByBalancers(count));
+        }
+        let cut = match drained {
             Drained::NotYet => {
                 sleep(POLL_INTERVAL).await;
                 continue;
             }
             Drained::Unregistered => return None,
-            Drained::Without(_) if drain.force => return None,
-            Drained::Without(passed_over) => {
+            Drained::Without(..) if drain.force => return None,
+            Drained::Without(passed_over, _) => {
                 wait.is_confirmed = passed_over.lost.is_empty();
                 wait.passed_over = passed_over;
                 None
