@@ -23,7 +23,7 @@ mod served;
 mod upkeep;
 mod view;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
@@ -73,6 +73,7 @@ const SAVE_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// The dependencies of [`Acme`].
 pub struct Parts<'a> {
     pub config: &'a Config,
+    pub state_dir: Option<&'a Path>,
     pub participant: flux_client::Participant,
     /// The routes from all sources.
     pub routes: watch::Receiver<Arc<Routes>>,
@@ -111,7 +112,7 @@ pub fn check(settings: &Settings) -> Result<(), String> {
 impl Acme {
     /// Creates the task if `acme` is set, and serves the cached certificates.
     pub fn new(parts: Parts<'_>) -> anyhow::Result<Option<Acme>> {
-        let Parts { config, participant, routes, listeners, metrics, stopping } = parts;
+        let Parts { config, state_dir, participant, routes, listeners, metrics, stopping } = parts;
         let metrics = AcmeMetrics::register(metrics);
         let Some(settings) = config.acme.clone() else { return Ok(None) };
         participant.report(|report| report.follow_table(Table::Certificates));
@@ -141,10 +142,7 @@ impl Acme {
             stopping,
             keys: key_file.get(),
             key_file,
-            cache: config
-                .state_dir
-                .as_ref()
-                .map(|directory| state_file(directory, "certificates", &config.name)),
+            cache: state_dir.map(|directory| state_file(directory, "certificates", &config.name)),
             saving: JoinSet::new(),
             next_save: now,
             next_names: now,

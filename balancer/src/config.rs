@@ -39,6 +39,7 @@ mod routes;
 mod secret;
 mod security;
 mod source;
+mod state_dir;
 mod summary;
 mod tcp;
 mod traces;
@@ -52,6 +53,7 @@ pub use file::Sections;
 pub use request_buffering::RequestBuffering;
 pub use security::Credentials;
 pub use source::{Loaded, Source, Task};
+pub use state_dir::StateDir;
 // For the test modules, which import `super::*`.
 #[cfg(test)]
 use {
@@ -100,7 +102,7 @@ pub struct Config {
     /// Whether workers try to use io_uring to batch writes into fewer system calls.
     pub io_uring: bool,
     /// The directory that caches the endpoints.
-    pub state_dir: Option<PathBuf>,
+    pub state_dir: StateDir,
     /// The directory and the limits for buffered request bodies.
     pub request_buffering: RequestBuffering,
     /// The file that holds the id of the process that serves requests.

@@ -22,6 +22,7 @@ mod probing;
 mod publishing;
 pub mod record;
 pub mod resolver;
+mod route_history;
 mod routes;
 mod saving;
 mod sessions;
@@ -88,6 +89,8 @@ pub struct Control {
     pauses: PauseTracker,
     notes: Notes,
     internal: InternalServices,
+    /// The cluster of the state that was restored from disk.
+    restored_cluster: Option<String>,
     open_ports: OpenPorts,
     port_failures: PortFailures,
     /// The last revision from the watch, until it is acknowledged. That of a restored catalog is never acknowledged,
@@ -175,7 +178,10 @@ impl Control {
     /// Creates the task, and publishes the cached catalog if there is one.
     pub fn new(parts: Parts) -> Control {
         let now = Instant::now();
-        let watch = parts.participant.watch();
+        let watch = match parts.routes.borrow().may_get_default_pool() {
+            true => parts.participant.watch_with_route_marks(),
+            false => parts.participant.watch(),
+        };
         let mut tables = Tables::new(parts.client.clone(), parts.participant.clone());
         tables.follow(flux_client::tables::Table::Pauses);
         let discovery = DiscoveryStatus {
@@ -203,6 +209,7 @@ impl Control {
             pauses: PauseTracker::new(&parts.name, parts.readiness),
             notes: Notes::default(),
             internal: InternalServices::default(),
+            restored_cluster: None,
             open_ports: parts.open_ports,
             port_failures: PortFailures::new(),
             participant: parts.participant,

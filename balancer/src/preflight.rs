@@ -58,11 +58,11 @@ pub fn check(config: &Config) -> Report {
         .extend(UpstreamTls::load(&config.upstream_tls).err().map(|error| format!("upstreamTls: {error}")));
     let tracing = config.tracing.as_ref().and_then(|tracing| tracing.load_tls().err());
     report.errors.extend(tracing.map(|error| format!("cannot set up TLS for tracing: {error}")));
-    if let Some(directory) = &config.state_dir {
+    if let Some(directory) = config.state_dir.configured() {
         report.state_dir(directory);
     }
     if let Some(Sink::File(path)) = &config.access_log
-        && let Err(error) = can_append(path, config.state_dir.as_deref())
+        && let Err(error) = can_append(path, config.state_dir.configured())
     {
         let remedy = "choose a file in a directory that exists and is writable";
         report.errors.push(format!("accessLog: cannot open the access log {path:?}: {error}; {remedy}"));
@@ -157,7 +157,7 @@ fn can_append(path: &Path, state_dir: Option<&Path>) -> io::Result<()> {
 }
 
 /// Creates and removes a file. Permission bits alone do not reveal a read-only or virtual file system.
-fn can_create_in(directory: &Path) -> io::Result<()> {
+pub fn can_create_in(directory: &Path) -> io::Result<()> {
     let probe = directory.join(format!(".balancer-{}", uuid::Uuid::new_v4().simple()));
     fs::File::create_new(&probe)?;
     // An append-only directory refuses the removal, but is usable.

@@ -238,7 +238,7 @@ fn restart_only_settings(config: &Config) -> Vec<(&'static str, String)> {
         ("workers", config.workers.to_string()),
         ("ioUring", config.io_uring.to_string()),
         ("nameServers", format!("{:?}", config.name_servers)),
-        ("stateDir", format!("{:?}", config.state_dir)),
+        ("stateDir", format!("{:?}", config.state_dir.configured())),
         ("requestBuffering", format!("{:?}", config.request_buffering)),
         (
             "health checks, outlierDetection, zones or slowStart",

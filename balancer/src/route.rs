@@ -3,12 +3,11 @@
 //!
 //! The `flux-routes` package has the schema, the validation and the matcher.
 //!
-//! Without configured routes there is no matching: one route sends all requests to a pool of all instances, as the
-//! legacy balancer did.
+//! Without configured routes, one route gets all requests that no stored route matches, as in the legacy balancer.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use rpds::{RedBlackTreeMapSync, RedBlackTreeSetSync};
@@ -21,6 +20,7 @@ use crate::policy::Policy;
 use crate::pool::Protocol;
 
 mod build;
+mod default_pool;
 mod explain;
 mod features;
 mod forms;
@@ -73,12 +73,14 @@ pub struct Routes {
     selectors: Arc<Vec<Selector>>,
     /// The same selectors, ordered by service.
     sorted_selectors: Arc<BTreeSet<Selector>>,
-    /// `None` if there is only the catch-all route.
+    /// `None` if the file gives only the catch-all route.
     matcher: Option<Arc<Matcher>>,
     /// `None` if the registry is not a source of routes.
     sources: Option<Arc<Sources>>,
     registered: Registered,
     internal: internal::InternalRoutes,
+    /// The services that the default pool leaves out, because they have had a stored route.
+    routed: RedBlackTreeSetSync<Arc<str>>,
     /// The number of routes by the hash of their name and by their strategy.
     names: RedBlackTreeMapSync<(u64, &'static str), usize>,
     /// The upstream protocol by service. [`ALL_SERVICES`] is the default for the rest.
@@ -328,6 +330,7 @@ impl Routes {
             sources: None,
             registered: Registered::default(),
             internal: Default::default(),
+            routed: RedBlackTreeSetSync::new_sync(),
             names: RedBlackTreeMapSync::new_sync(),
             protocols: Arc::default(),
             forwarding: Forwarding::default(),
@@ -386,7 +389,9 @@ impl Routes {
     pub fn with_features(mut self, features: &Features) -> Routes {
         let index = self.no_route_index();
         let routes = Arc::get_mut(&mut self.routes).expect("the routes are not shared while they are built");
-        let features = self.sources.as_ref().map_or(features, |sources| &sources.defaults.features);
+        // The catch-all route keeps the plain error bodies of the legacy balancer.
+        let sources = self.sources.as_ref().filter(|_| self.matcher.is_some());
+        let features = sources.map_or(features, |sources| &sources.defaults.features);
         features.inherit(&mut routes[index]);
         self.policies = features.policies.values().cloned().collect();
         self
@@ -521,15 +526,19 @@ impl Routes {
         self.routes.get(index).or_else(|| self.registered.route(index)).expect("the index is of these routes")
     }
 
-    /// Whether routes are configured. If not, every request uses the first route.
+    /// Whether routes are configured. If not, the first route gets every request that no stored route matches.
     pub fn has_matcher(&self) -> bool {
         self.matcher.is_some()
     }
 
     /// Returns the index of the route for a request. `path` has no query.
     pub fn find(&self, path: &str, input: &MatchInput<'_>) -> Result<usize, MatchError> {
-        // Without routes, a path that climbs above the root would still escape the instance's base path.
-        let Some(file) = &self.matcher else { return Ok(path::read(path).map(|_| 0)?) };
+        static NO_ROUTES: LazyLock<Matcher> = LazyLock::new(Matcher::default);
+        if self.matcher.is_none() && self.registered.is_empty() {
+            // A path that climbs above the root would still escape the instance's base path.
+            return Ok(path::read(path).map(|_| 0)?);
+        }
+        let file = self.matcher.as_deref().unwrap_or(&NO_ROUTES);
         let found = matcher::find_with(path, |path| self.look_up(file, path.into(), input))?;
         match self.indexes().any(Index::has_protected) && self.avoids_policy(file, found, path, input) {
             true => Err(MatchError::Ambiguous),
@@ -538,10 +547,11 @@ impl Routes {
     }
 
     fn look_up(&self, file: &Matcher, path: Lookup<'_>, input: &MatchInput<'_>) -> Option<usize> {
-        match self.sources {
+        let found = match self.sources {
             None => file.look_up(path, input),
             Some(_) => self.registered.look_up(file.index(), path, input),
-        }
+        };
+        found.or(self.matcher.is_none().then_some(0))
     }
 
     /// Whether any route of the file has exactly `path` as its exact path or prefix.

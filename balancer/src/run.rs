@@ -21,6 +21,7 @@ mod shutdown;
 mod signals;
 mod sockets;
 mod startup;
+mod state_dir;
 mod systemd;
 mod telemetry;
 mod upgrade;

@@ -49,7 +49,7 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
     let TcpClient { mut socket, target, source, destination, server_name, already_read } = client;
     let address = source.ip().to_canonical().to_string();
     let protocol = if server_name.is_some() { "TLS" } else { "TCP" };
-    let info = ClientInfo { address: &address, peer: &address, protocol, scheme: "tcp" };
+    let info = ClientInfo { address: &address, peer: &address, protocol, scheme: "tcp", is_forwarded: false };
     let Some(mut context) = open_context(&worker, &target, &info, destination, server_name.as_deref()).await
     else {
         return worker.count_rejection(Reason::NoRoute);

@@ -5,9 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use axum::middleware::map_response;
 use axum::response::Response;
+use axum::{Extension, Router};
 use http::HeaderValue;
 use http::header::CONNECTION;
 use hyper::server::conn::http1;
@@ -20,6 +20,7 @@ use tokio::sync::Semaphore;
 use tracing::debug;
 
 use super::api;
+use super::auth::Peer;
 use super::state::Admin;
 use crate::tasks::Tasks;
 
@@ -61,8 +62,9 @@ pub(super) async fn serve_router(router: Router, admin: &Admin, listener: TcpLis
     loop {
         let permit = permits.clone().acquire_owned().await.expect("the semaphore is never closed");
         match listener.accept().await {
-            Ok((stream, _)) => {
-                let router = router.clone();
+            Ok((stream, peer)) => {
+                let peer = Peer::of(peer.ip(), stream.local_addr().ok().map(|local| local.ip()));
+                let router = router.clone().layer(Extension(peer));
                 tasks.spawn(async move {
                     if let Err(error) =
                         serve_connection(stream, router, CONNECTION_AGE_MAX, CLOSE_GRACE).await

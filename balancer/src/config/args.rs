@@ -10,7 +10,8 @@ use crate::picker::Strategy;
 
 /// HTTP load balancer driven by the service registry
 ///
-/// Sends requests to the registered instances that pass their health check. Reads config.yaml in the working directory
+/// Serves the routes that services store in the registry, and sends other requests to the services that have never had
+/// one. Reads config.yaml in the working directory
 /// if it exists. Flags override the file.
 #[derive(clap::Parser, Clone, Debug, Default)]
 #[command(name = "balancer", version = flux_runtime::version(), args_conflicts_with_subcommands = true, after_help = EXAMPLES)]
@@ -101,11 +102,11 @@ pub struct Flags {
     #[arg(long, alias = "key-file", env = "REGISTRY_KEY_FILE", value_name = "FILE")]
     pub registry_key_file: Option<PathBuf>,
 
-    /// Load-balancing strategy [default: round_robin]
+    /// Load-balancing strategy [default: adaptive]
     #[arg(long, env = "BALANCER_STRATEGY", value_enum, ignore_case = true)]
     pub strategy: Option<Strategy>,
 
-    /// How long to keep serving healthy instances if most of a service's leases expire together [default: 0s]
+    /// How long to keep serving healthy instances if most of a service's leases expire together [default: 1h]
     #[arg(long, env = "BALANCER_KEEP_EXPIRED", value_name = "DURATION", value_parser = flux_input::duration::parse)]
     pub keep_expired: Option<std::time::Duration>,
 
@@ -138,7 +139,7 @@ pub struct Flags {
     #[arg(long, env = "BALANCER_STICKY_SECRET", value_name = "SECRET", hide_env_values = true)]
     pub sticky_secret: Option<Secret>,
 
-    /// Directory that caches the endpoints, so that the balancer can restart while the registry is down
+    /// Directory for the state with which the balancer restarts while the registry is down [default: in ~/.local/state/flux]
     #[arg(long, env = "BALANCER_STATE_DIR", value_name = "DIR")]
     pub state_dir: Option<PathBuf>,
 

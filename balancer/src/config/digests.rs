@@ -4,6 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use flux_config::BALANCER_DEFAULTS;
 use flux_input::{duration, size};
 use sha2::{Digest, Sha256};
 
@@ -17,7 +18,7 @@ const OWN_KEYS: &str = "accessLog admin floatingAddress host ioUring logFormat m
 /// The keys of a listener that belong to one host.
 const OWN_LISTENER_KEYS: [&str; 2] = ["address", "tls"];
 
-/// Returns a digest for each key that `text` sets. `listeners` always has one, which shows that a balancer reports them.
+/// Returns a digest for each key that `text` changes. `listeners` always has one, which shows that a balancer reports them.
 pub fn of_file(text: &str) -> BTreeMap<String, String> {
     let root = yaml::parse(text).ok().flatten();
     let mut values = BTreeMap::from([("listeners".to_owned(), String::new())]);
@@ -27,6 +28,10 @@ pub fn of_file(text: &str) -> BTreeMap<String, String> {
             key if OWN_KEYS.split(' ').any(|own| own == key) => continue,
             key => values.insert(key.to_owned(), normalised(value)),
         };
+    }
+    let defaults = yaml::parse(BALANCER_DEFAULTS).ok().flatten();
+    for Entry { key, value, .. } in defaults.iter().flat_map(entries) {
+        values.retain(|own_key, own| **own_key != **key || *own != normalised(value));
     }
     // The digests are short, because a value may be a secret.
     let digest =
@@ -95,13 +100,14 @@ mod tests {
             "name: a\nmaxBodyBytes: 1MiB\nresponseTimeout: 60s\ntrustedProxies: [10.0.0.1, 10.0.0.2]\nhealthyStatuses: [200]\n\
              listeners: [{address: '10.0.0.1:80'}, {address: '127.0.0.1:7090', internal: true}]\nacme: {email: a@b.c, caFile: x}",
         );
-        let second = "# Edited.\r\nname: b\r\nworkers: 8\r\nresponseTimeout: '1m'\r\nmaxBodyBytes: 1048576\r\nhealthyStatuses: 200\r\n\
+        let second = "# Edited.\r\nname: b\r\nworkers: 8\r\nkeepExpired: 60m\r\nstrategy: adaptive\r\nresponseTimeout: '1m'\r\nmaxBodyBytes: 1048576\r\nhealthyStatuses: 200\r\n\
              trustedProxies:\r\n  - 10.0.0.2\r\n  - 10.0.0.1/32\r\nroutes: []\r\nacme: {caFile: y, email: a@b.c}\r\nlisteners: [{address: '[::]:80'}]\r\n";
         assert_eq!(of_file(second), first);
         for (old, new, key) in [
             ("1048576", "2MiB", "maxBodyBytes"),
             ("- 10.0.0.2", "- 10.0.0.3", "trustedProxies"),
             (":80'", ":80', proxyProtocol: true", "listeners"),
+            ("60m", "0s", "keepExpired"),
             ("workers: 8", "via: false", "via"),
         ] {
             let mut edited = of_file(&second.replace(old, new));

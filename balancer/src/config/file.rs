@@ -26,7 +26,7 @@ use crate::picker::Strategy;
 pub struct File {
     /// Port of a single plain HTTP listener. Default: `8080`.
     pub port: Option<u16>,
-    /// One of the [strategies](load-balancing.md#strategies). Default: `round_robin`.
+    /// One of the [strategies](load-balancing.md#strategies). Default: `adaptive`.
     pub strategy: Option<Strategy>,
     /// Registry nodes: one URL, a list, or a comma-separated string. Paths are ignored. gRPC targets such as
     /// `dns:///host:9091` are accepted, except `unix`. Use `https` for TLS. Default: `http://127.0.0.1:8081`.
@@ -58,8 +58,8 @@ pub struct File {
     pub workers: Option<usize>,
     /// Batches small writes with [io_uring](balancer.md#resources) where available. Default: `true`.
     pub io_uring: Option<bool>,
-    /// Directory for the last known instances, used if the registry is down at startup. Created if missing. Balancers
-    /// with different names can share it. Default: none.
+    /// Directory for the [saved state](balancer.md#saved-state). Created if missing. Balancers with different names can share
+    /// it. Default: in the user's state directory.
     pub state_dir: Option<PathBuf>,
     /// Consecutive successes that restore an endpoint. Default: `2`.
     pub health_check_rise: Option<u32>,
@@ -130,9 +130,9 @@ pub struct File {
     /// Time for a new endpoint to reach its full weight. Default: `0s`.
     pub slow_start: Option<GoDuration>,
     /// How long to [keep serving instances](load-balancing.md#expired-instances) that pass their health checks, if most of
-    /// a service's leases expire together. Default: `0s`.
+    /// a service's leases expire together. Default: `1h`.
     pub keep_expired: Option<GoDuration>,
-    /// Answers the [readiness URL](balancer.md#readiness-url) on every public listener. Default: `false`.
+    /// Answers the [readiness URL](balancer.md#readiness-url) on every public listener. Default: `true`.
     pub readiness_url: Option<bool>,
     /// The [floating address](hosts.md#floating-address) of this host. The balancer only reports whether the host holds it.
     /// Default: none.
@@ -141,11 +141,12 @@ pub struct File {
     pub outlier_detection: Option<OutlierFile>,
     /// Limit on requests in flight to one endpoint. Default: none.
     pub max_requests_per_endpoint: Option<u32>,
-    /// Lets requests [wait](#queue) when all endpoints are at `maxRequestsPerEndpoint` or their service's limit. Default: none.
+    /// Changes how requests [wait](#queue) while all endpoints are at `maxRequestsPerEndpoint` or their service's limit.
+    /// Default: none.
     pub queue: Option<QueueFile>,
     /// Enables [tracing](#tracing). Default: none.
     pub tracing: Option<Tracing>,
-    /// Addresses and CIDR ranges of the [proxies](proxy.md#trusted-proxies) that may name the client. Default: none.
+    /// Addresses and CIDR ranges of the [proxies](proxy.md#trusted-proxies) that may name the client. Default: `[]`.
     pub trusted_proxies: Option<Vec<crate::cidr::AddressRange>>,
     /// The header in which `trustedProxies` name the client. Default: `x-forwarded-for`.
     pub client_ip_header: Option<String>,
@@ -158,10 +159,10 @@ pub struct File {
     /// Maps service names to `http1` (the default), `h2c` or `grpc`. `"*"` covers unnamed services. See [HTTP/2
     /// backends](proxy.md#http2-backends). Default: none.
     pub protocols: Option<BTreeMap<String, ProtocolName>>,
-    /// A list of [routes](routes.md). Without it, `registryRoutes` and `tagRoutes`, requests go to all instances of
-    /// all services. Default: none.
+    /// A list of [routes](routes.md). Default: [the stored routes and a default pool](routes.md#without-routes-in-the-file).
     pub routes: Option<Vec<Spanned<RouteFile>>>,
-    /// Serves the [routes that services store](routes.md#stored-routes) in the registry. Default: `false`.
+    /// Serves the [routes that services store](routes.md#stored-routes) in the registry. Default: on, unless the file has
+    /// `routes` or `tagRoutes`.
     pub registry_routes: Option<bool>,
     /// Serves the routes in [Traefik's and Fabio's tags](routes.md#routes-from-tags). Default: none.
     pub tag_routes: Option<super::route_sources::TagRoutesFile>,
@@ -266,7 +267,7 @@ pub struct TlsProfileFile {
 #[derive(Deserialize, Debug, Default)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", default)]
 pub struct QueueFile {
-    /// Waiting requests per pool, up to 100,000. Default: `100`.
+    /// Waiting requests per pool, up to 100,000. With 0, a request gets 503 at once. Default: `100`.
     pub size: Option<usize>,
     /// Longest wait. Default: `1s`.
     pub timeout: Option<GoDuration>,
@@ -302,8 +303,6 @@ pub struct OutlierFile {
 /// The parts that a file has. A reload that loses one suggests an incomplete file.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sections {
-    /// Whether the file has any key.
-    pub any: bool,
     /// Whether it has `routes`, or another source of routes.
     pub routes: bool,
     /// Whether it has `listeners`.
@@ -362,11 +361,11 @@ pub fn parse(path: &str, text: &str) -> Result<File, Error> {
     let document =
         read(text).map_err(|problem| Error::in_file(path, removed_key(text).unwrap_or(problem)))?;
     let Some(file) = document.value else {
-        let warning = format!("{path} has no settings, so requests go to all instances of all services");
-        return Ok(File { warnings: vec![warning], ..File::default() });
+        // A failed export or a full disk leaves such a file, and the defaults lack its routes, policies and TLS.
+        let message = "the file has no settings; restore it, or start the balancer without a file".to_owned();
+        return Err(Error::in_file(path, yaml::Problem { at: None, message }));
     };
     let sections = Sections {
-        any: true,
         routes: file.routes.is_some() || file.registry_routes == Some(true) || file.tag_routes.is_some(),
         listeners: file.listeners.is_some(),
         port_or_host: file.port.is_some() || file.host.is_some(),

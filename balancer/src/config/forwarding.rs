@@ -5,26 +5,25 @@ use http::HeaderName;
 
 use super::error::Error;
 use super::file::File;
-use crate::route::forwarding::{Forwarding, TrustedProxies};
+use crate::route::forwarding::{CLIENT_IP_HEADER, Forwarding, TrustedProxies};
 
 /// Validates the keys for the balancer called `name`.
 pub fn resolve(file: &File, name: &str) -> Result<Forwarding, Error> {
-    let header = client_ip_header(file.client_ip_header.as_deref().unwrap_or("x-forwarded-for"))?;
-    if file.trusted_proxies.is_none() && header != "x-forwarded-for" {
+    let header = client_ip_header(file.client_ip_header.as_deref().unwrap_or(CLIENT_IP_HEADER))?;
+    if file.trusted_proxies.is_none() && header != CLIENT_IP_HEADER {
         return Err(Error::Value(format!(
             "clientIpHeader {header:?} requires trustedProxies; list the addresses of the proxies that set it"
         )));
     }
     Ok(Forwarding {
-        trusted: file.trusted_proxies.as_ref().map(|list| TrustedProxies { ranges: list.clone(), header }),
+        trusted: TrustedProxies { ranges: file.trusted_proxies.clone().unwrap_or_default(), header },
         via: file.via.unwrap_or_default().then(|| pseudonym(name)),
     })
 }
 
 /// Returns the warnings about the ranges in `trustedProxies`.
 pub fn warnings(forwarding: &Forwarding) -> Vec<String> {
-    let ranges = forwarding.trusted.iter().flat_map(|trusted| &trusted.ranges);
-    ranges.filter_map(|range| range.warning("trustedProxies")).collect()
+    forwarding.trusted.ranges.iter().filter_map(|range| range.warning("trustedProxies")).collect()
 }
 
 fn client_ip_header(text: &str) -> Result<String, Error> {

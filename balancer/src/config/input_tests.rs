@@ -98,7 +98,7 @@ fn suspicious_values_cause_warnings() {
             "routes: { match: { path: '/v1/books:list' }, respond: { status: 200, body: '`${a}`' } }",
         ],
         expect![[r#"
-            ok: c.yaml has no settings, so requests go to all instances of all services
+            c.yaml: the file has no settings; restore it, or start the balancer without a file
             ok: c.yaml:1:1: backendHealthPath has no value, so its default applies | c.yaml:2:1: tracing has no value, so its default applies
             ok: routes is empty, so every request gets 404
             ok: c.yaml:1:7: zone: ${...} is used as written; environment variables are expanded only in stickySecret, registryToken and tracing.headers
@@ -214,7 +214,7 @@ fn text_is_read_as_written() {
         let file = format!(
             "routes: {{ name: r, service: a, version: {text}, match: {{ headers: {{ x: {text} }} }} }}"
         );
-        assert_eq!(resolved(&file).unwrap().route_lines, [format!("r: x={text} -> a {text}, round_robin")]);
+        assert_eq!(resolved(&file).unwrap().route_lines, [format!("r: x={text} -> a {text}, adaptive")]);
     }
 }
 
@@ -235,7 +235,7 @@ fn aliases_are_limited_only_by_their_expanded_size() {
         "routes:\n- &first {{ service: a, match: {{ path: / }} }}\n{}",
         (0..500).map(route).collect::<String>()
     );
-    assert_eq!(resolved(&file).unwrap().route_lines[500], "/499: /499 -> a, round_robin");
+    assert_eq!(resolved(&file).unwrap().route_lines[500], "/499: /499 -> a, adaptive");
     let level = |n: usize| format!("a{n}: &a{n} [{}]\n", format!("*a{},", n - 1).repeat(10));
     let error = resolved(&format!("a0: &a0 x\n{}", (1..12).map(level).collect::<String>())).unwrap_err();
     assert!(error.to_string().contains("more than 500000 keys and values"), "{error}");

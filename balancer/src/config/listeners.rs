@@ -1,6 +1,6 @@
 //! The `listeners` key: client addresses with their TLS and PROXY protocol settings.
 
-use std::net::{IpAddr, Ipv6Addr, SocketAddr};
+use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
 use serde::Deserialize;
@@ -8,7 +8,7 @@ use serde::Deserialize;
 use super::error::Error;
 use super::paths;
 use super::tcp::{self, TcpFile};
-use crate::cidr::AddressRange;
+use crate::cidr::{self, AddressRange};
 use crate::route::tcp::{TcpTarget, TcpTargets};
 
 /// An address that accepts client connections.
@@ -54,12 +54,8 @@ impl Listener {
 
     /// Returns an internal listener, unless the public could reach it.
     pub(super) fn internal(address: SocketAddr, allow: Option<Vec<AddressRange>>) -> Result<Listener, Error> {
-        let is_private = match address.ip().to_canonical() {
-            IpAddr::V4(ip) => ip.is_loopback() || ip.is_private() || ip.is_link_local(),
-            IpAddr::V6(ip) => ip.is_loopback() || ip.is_unique_local() || ip.is_unicast_link_local(),
-        };
         let why = match &allow {
-            None if !is_private => {
+            None if !cidr::is_private(address.ip()) => {
                 "an internal listener on a public address needs allow; list its callers there, or use 127.0.0.1"
             }
             Some(ranges) if ranges.is_empty() => "allow is empty; list the callers' addresses",
@@ -67,7 +63,11 @@ impl Listener {
                 "allow would make the internal services public; list only the callers' addresses"
             }
             _ => {
-                let peers = allow.map_or(TrustedPeers::All, TrustedPeers::Only);
+                // A cloud may map a public address to a private one, so the default does not admit every peer.
+                let peers = match allow {
+                    None if address.ip().to_canonical().is_loopback() => TrustedPeers::All,
+                    allow => TrustedPeers::Only(allow.unwrap_or_else(|| cidr::PRIVATE.to_vec())),
+                };
                 return Ok(Listener { internal: Some(peers), ..Listener::plain(address) });
             }
         };
@@ -76,16 +76,8 @@ impl Listener {
 
     /// Returns the warnings about the ranges in `allow` and `proxyProtocolFrom`.
     pub fn range_warnings(&self) -> Vec<String> {
-        match &self.internal {
-            Some(TrustedPeers::Only(ranges)) => {
-                return ranges.iter().filter_map(|range| range.host_bits_warning("allow")).collect();
-            }
-            Some(TrustedPeers::All) if !self.address.ip().to_canonical().is_loopback() => {
-                let what =
-                    "any client of this address, also through NAT, can call the internal services; add allow";
-                return vec![format!("listeners: {}: {what}", self.address)];
-            }
-            _ => {}
+        if let Some(TrustedPeers::Only(ranges)) = &self.internal {
+            return ranges.iter().filter_map(|range| range.host_bits_warning("allow")).collect();
         }
         let Some(TrustedPeers::Only(ranges)) = &self.proxy_protocol else { return Vec::new() };
         ranges.iter().filter_map(|range| range.warning("proxyProtocolFrom")).collect()
@@ -127,7 +119,7 @@ pub struct Certificate {
 /// The peers that may send PROXY protocol headers, or use an internal listener.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum TrustedPeers {
-    /// Any peer. Safe only if untrusted peers cannot reach the address.
+    /// Any peer of a listener on loopback.
     All,
     /// Only these peers. Connections from other addresses are closed.
     Only(Vec<AddressRange>),
@@ -148,7 +140,8 @@ pub struct ListenerFile {
     /// Requires a PROXY protocol header, version 1 or 2, on each connection. Default: `false`.
     #[serde(default)]
     proxy_protocol: bool,
-    /// List of addresses and CIDR ranges that may connect. Default: any address.
+    /// List of addresses and CIDR ranges that may connect and send that header. Default: required with `proxyProtocol`,
+    /// unless `address` is loopback.
     proxy_protocol_from: Option<Vec<AddressRange>>,
     /// Forwards every connection to one service, [as TCP](tcp.md). Default: none.
     tcp: Option<TcpFile>,
@@ -157,7 +150,7 @@ pub struct ListenerFile {
     /// Serves only [internal services](internal-services.md), and none of the routes. Default: `false`.
     #[serde(default)]
     pub(super) internal: bool,
-    /// List of addresses and CIDR ranges that may connect to an internal listener. Default: any address, but required
+    /// List of addresses and CIDR ranges that may connect to an internal listener. Default: the private ranges, but required
     /// unless `address` is loopback or private.
     allow: Option<Vec<AddressRange>>,
 }
@@ -295,7 +288,12 @@ pub(super) fn check_for_floating_address(listeners: &[Listener]) -> Result<(), E
 fn listener(keys: ListenerFile, tcp_routes: &mut Vec<String>) -> Result<Listener, Error> {
     let address = keys.address;
     let trust = match (keys.proxy_protocol, keys.proxy_protocol_from) {
-        (true, None) => Some(TrustedPeers::All),
+        (true, None) if address.ip().to_canonical().is_loopback() => Some(TrustedPeers::All),
+        (true, None) => {
+            let what = "proxyProtocol would let any client choose its own address; list the load balancer's addresses in \
+                        proxyProtocolFrom";
+            return Err(Error::Value(format!("listeners: {address}: {what}")));
+        }
         (true, Some(from)) => Some(TrustedPeers::Only(from)),
         (false, None) => None,
         (false, Some(_)) => {

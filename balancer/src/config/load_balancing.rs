@@ -17,6 +17,9 @@ use crate::pool::{RotationRules, Zones};
 /// Default percentage of a zone that must be healthy for it to keep all its traffic. Close to Envoy's 1/1.4.
 const ZONE_HEALTHY_PERCENT: u32 = 70;
 
+/// Default for `queue.size`.
+const QUEUE_SIZE: usize = 100;
+
 /// Default for `queue.timeout`.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -28,9 +31,9 @@ const QUEUE_SIZE_MAX: usize = 100_000;
 
 /// Returns the default load-balancing settings.
 pub fn settings(flags: &Flags, file: &File, warnings: &mut Vec<String>) -> Result<Settings, Error> {
-    let strategy = flags.strategy.or(file.strategy).unwrap_or(Strategy::RoundRobin);
+    let strategy = flags.strategy.or(file.strategy).unwrap_or(Strategy::Adaptive);
     let queue = file.queue.as_ref();
-    let size = queue.map_or(0, |q| q.size.unwrap_or(100));
+    let size = queue.and_then(|q| q.size).unwrap_or(QUEUE_SIZE);
     if file.sticky_drain_idle_timeout.is_some() && file.sticky_while_draining.is_none() {
         warnings.push("stickyDrainIdleTimeout has no effect without stickyWhileDraining: true".into());
     }

@@ -10,7 +10,8 @@ use super::*;
 const TOP_LEVEL: &str = "top level";
 
 /// Keys whose default is described in words because no single value expresses it.
-const DEFAULTS_IN_WORDS: [&str; 3] = ["dir", "hashBalanceFactor", "workers"];
+const DEFAULTS_IN_WORDS: [&str; 6] =
+    ["dir", "hashBalanceFactor", "registryRoutes", "routes", "stateDir", "workers"];
 
 /// The pages of the manual that show balancer configuration.
 const PAGES: [&str; 7] = [
@@ -83,7 +84,7 @@ fn documented_defaults_match_parser() {
     let page = page("reference/balancer-configuration");
     let (documented, mut checked) = (documented_keys(&page), 0);
     for (block, template) in [
-        (TOP_LEVEL, "?"),
+        (TOP_LEVEL, "zone: a\n?"),
         ("outlierDetection", "outlierDetection: { ? }"),
         ("queue", "maxRequestsPerEndpoint: 1\nqueue: { ? }"),
         ("requestBuffering", "requestBuffering: { ? }"),

@@ -14,7 +14,7 @@ use super::values::GoDuration;
 #[derive(Deserialize, Debug, Default)]
 #[serde(deny_unknown_fields, rename_all = "camelCase", default)]
 pub struct RequestBufferingFile {
-    /// Existing directory for the files of large bodies. Default: `stateDir`, or else `/var/tmp`.
+    /// Existing directory for the files of large bodies. Default: `stateDir` if it is set, or else `/var/tmp`.
     pub dir: Option<PathBuf>,
     /// Size of all buffered bodies together. Default: `1GiB`.
     pub max_total_bytes: Option<ByteSize>,

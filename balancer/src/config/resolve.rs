@@ -4,6 +4,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use flux_client::rotation::KEEP_EXPIRED;
+
 use super::args::Flags;
 use super::error::{Error, positive, shorten, within};
 use super::file::File;
@@ -11,8 +13,8 @@ use super::listeners::{self, Listener};
 use super::values::GoDuration;
 use super::yaml::Problem;
 use super::{
-    Config, DebugHeaders, Limits, forwarding, load_balancing, paths, registry, route_sources, routes,
-    security, traces,
+    Config, DebugHeaders, Limits, StateDir, forwarding, load_balancing, paths, registry, route_sources,
+    routes, security, traces,
 };
 use crate::control::record::Probe;
 use crate::control::state;
@@ -56,7 +58,9 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         .routes
         .with_protocols(protocols.collect())
         .with_forwarding(forwarding)
-        .with_keep_expired(flags.keep_expired.or(file.keep_expired.map(|span| span.0)).unwrap_or_default())
+        .with_keep_expired(
+            flags.keep_expired.or(file.keep_expired.map(|span| span.0)).unwrap_or(KEEP_EXPIRED),
+        )
         .with_reconnect_after(
             flags
                 .reconnect_after
@@ -64,7 +68,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
                 .unwrap_or(route::RECONNECT_AFTER),
         )
         .with_entry(route::Entry {
-            has_readiness_url: file.readiness_url.unwrap_or_default(),
+            has_readiness_url: file.readiness_url.unwrap_or(true),
             floating_address: file.floating_address,
         })
         .with_features(&features);
@@ -96,7 +100,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         limits: route_limits,
         features: features.clone(),
     };
-    let has_proxy = routes.forwarding().trusted.as_ref().is_none_or(|trusted| !trusted.ranges.is_empty());
+    let has_proxy = !routes.forwarding().trusted.ranges.is_empty();
     let mut routes = routes.with_schemes(listeners::schemes(&listeners, has_proxy));
     if listeners.iter().any(|listener| listener.internal.is_some()) {
         routes = routes.with_internal_listener(inherited.clone());
@@ -128,6 +132,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     let buffering_keys = file.request_buffering.unwrap_or_default();
     let request_buffering =
         super::request_buffering::resolve(buffering_keys, state_dir.as_deref(), &file.origin)?;
+    let state_dir = state_dir.map_or_else(|| StateDir::of_user(&registry, &listeners), StateDir::Configured);
     let cores = std::thread::available_parallelism().map_or(2, usize::from);
     let health = state::Policy::default();
     Ok(Config {
@@ -218,7 +223,7 @@ fn sink(text: &str, origin: &str) -> Result<Option<Sink>, Error> {
     }
 }
 
-/// Compiles the routes of `file`. Without any source of routes, returns one route to all instances.
+/// Compiles the routes of `file`. Without any source of routes, returns one route for all requests.
 fn compile(
     file: &File,
     load_balancing: &picker::Settings,
@@ -253,6 +258,12 @@ fn compile(
         }
         (None, None) => {
             let routes = Routes::catch_all(defaults.load_balancing, defaults.limits);
+            // With `registryRoutes: false`, the operator has chosen one pool of all services.
+            let takes_stored = file.registry_routes.is_none();
+            let routes = match route_sources::resolve(takes_stored, None, &of_registry).map_err(in_file)? {
+                Some(sources) => routes.with_sources(sources),
+                None => routes,
+            };
             Ok(routes::Compiled { routes, lines: Vec::new(), warnings: Vec::new() })
         }
     }

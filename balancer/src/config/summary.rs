@@ -88,6 +88,12 @@ impl fmt::Display for Config {
                 sources.stored.then(|| "stored routes".to_owned()).into_iter().chain(tags).collect();
             write!(f, "\nroute     from the registry: {}", names.join(", "))?;
         }
+        if self.routes.has_default_pool() {
+            write!(
+                f,
+                "\nroute     other requests -> the services that are not internal and have never had a route"
+            )?;
+        }
         for warning in &self.warnings {
             write!(f, "\nwarning   {warning}")?;
         }

@@ -33,13 +33,51 @@ healthCheckTimeout: 300ms
 }
 
 #[test]
-fn empty_file_gives_defaults() {
+fn empty_file_is_refused() {
+    for text in ["", "\n# only a comment\n", "---\n", "{}"] {
+        refused(
+            text,
+            expect![
+                "config.yaml: the file has no settings; restore it, or start the balancer without a file"
+            ],
+        );
+    }
+}
+
+#[test]
+fn defaults_are_those_that_init_has_written() {
+    let effective = |text| {
+        let Config { load_balancing, routes, .. } = resolved(text).expect("the configuration is valid");
+        format!("{load_balancing:?} {:?}", (routes.reconnect_after(), routes.keep_expired(), routes.entry()))
+    };
+    assert_eq!(effective("port: 8080"), effective(flux_config::BALANCER_DEFAULTS));
+}
+
+#[test]
+fn listener_beyond_loopback_does_not_trust_every_peer() {
+    refused(
+        "listeners: [{address: '10.0.0.1:80', proxyProtocol: true}]",
+        expect![
+            "listeners: 10.0.0.1:80: proxyProtocol would let any client choose its own address; list the load balancer's addresses in proxyProtocolFrom"
+        ],
+    );
+    let config = resolved("listeners: [{address: '10.0.0.1:7090', internal: true}]")
+        .expect("the configuration is valid");
+    let Some(listeners::TrustedPeers::Only(ranges)) = &config.listeners[0].internal else {
+        panic!("it admits all")
+    };
+    let admits = |peer: &str| ranges.iter().any(|range| range.contains(peer.parse().expect("an address")));
+    assert_eq!(["172.17.0.2", "100.64.0.9", "203.0.113.1"].map(admits), [true, true, false]);
+}
+
+#[test]
+fn file_without_choices_gives_defaults() {
     let cores = std::thread::available_parallelism().map_or(2, usize::from);
-    for text in ["", "\n# only a comment\n", "port: 8080"] {
+    for text in ["name: a", "port: 8080"] {
         let config = resolved(text).expect("the configuration is valid");
         assert_eq!(
             (config.listeners[0].address.port(), config.load_balancing.strategy),
-            (8080, Strategy::RoundRobin)
+            (8080, Strategy::Adaptive)
         );
         assert_eq!(config.probe_statuses, [200]);
         assert_eq!(config.workers, cores.max(2));
@@ -213,7 +251,7 @@ fn protocols_are_set_per_service() {
     let protocol = ["cart", "old", "new"].map(|service| config.routes.protocol(service).name());
     assert_eq!(protocol, ["grpc", "http1", "h2c"]);
     let summary = config.to_string();
-    assert!(summary.ends_with("\nprotocol  *: h2c\nprotocol  cart: grpc\nprotocol  old: http1"), "{summary}");
+    assert!(summary.contains("\nprotocol  *: h2c\nprotocol  cart: grpc\nprotocol  old: http1"), "{summary}");
     refused(
         "protocols: {cart: http2}\n",
         expect![[r#"config.yaml:1:19: protocols.cart: protocol must be http1, h2c or grpc, not "http2""#]],

@@ -26,6 +26,17 @@ pub fn change(update: flux_client::Update) -> Change {
     }
 }
 
+/// Iterates over the instances that `update` adds or changes.
+pub fn put_instances(update: &flux_client::Update) -> impl Iterator<Item = &flux_client::Instance> {
+    let (instances, events): (&[_], &[_]) = match update {
+        flux_client::Update::Reset { instances, .. } => (instances, &[]),
+        flux_client::Update::Events { events, .. } => (&[], events),
+        flux_client::Update::Progress { .. } => (&[], &[]),
+    };
+    let puts = events.iter().filter(|event| event.kind == flux_client::EventKind::Put);
+    instances.iter().chain(puts.map(|event| &event.instance)).map(|instance| &**instance)
+}
+
 /// Returns the traffic shares of the services that have any.
 pub fn traffic(settings: flux_client::Settings) -> Traffic {
     let shares = settings.services.into_iter().map(|(service, settings)| (service, settings.traffic));
@@ -99,6 +110,7 @@ fn record(instance: &flux_client::Instance) -> Record {
         probe: kind,
         probe_options: ProbeOptions { service, host, port, scheme, timeout, statuses }.shared(),
         is_being_checked: instance.metadata.contains_key(flux_records::CHECKING_KEY),
+        has_automatic_port: flux_client::rotation::has_automatic_port(&instance.metadata),
         deadline: instance
             .metadata
             .get(flux_records::deadline::DEADLINE_KEY)

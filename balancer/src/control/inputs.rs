@@ -3,7 +3,10 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flux_client::tables::Table;
+use futures_util::future::OptionFuture;
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 use super::Control;
 use super::resolver::AddressChange;
@@ -38,7 +41,12 @@ impl Control {
         // At the probe limit, a finishing probe wakes the loop, so the deadline is not needed.
         let due = if self.room_for_probes() > 0 { self.state.next_deadline() } else { None };
         let until = publish_at.into_iter().chain(due).min();
+        let refusal =
+            Some(Table::Routes).filter(|_| self.sources.is_waiting()).map(|table| self.tables.refusal(table));
+        let refusal =
+            refusal.filter(|refusal| !refusal.is_cancelled()).map(CancellationToken::cancelled_owned);
         tokio::select! {
+            Some(()) = OptionFuture::from(refusal) => Input::Time,
             update = self.watch.next() => Input::Update(update),
             settings = self.settings.next() => Input::Settings(settings),
             update = self.tables.next() => Input::Table(update),

@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flux_client::{EventKind, Instance, Settings, Update};
+use flux_client::{Instance, Settings, Update};
 use flux_records::calls::CallSettings;
 use flux_records::internal::{MARK_KEY, Mark};
 use tracing::warn;
@@ -73,16 +73,7 @@ impl InternalServices {
                 .retain(|service, mark| self.settings.as_ref() == Some(&*mark) || has_instances(service));
             self.has_changed |= self.marks.len() < before;
         }
-        match update {
-            Update::Reset { instances, .. } => instances.iter().for_each(|it| self.note_instance(it)),
-            Update::Events { events, .. } => {
-                events
-                    .iter()
-                    .filter(|it| it.kind == EventKind::Put)
-                    .for_each(|it| self.note_instance(&it.instance));
-            }
-            Update::Progress { .. } => {}
-        }
+        super::discovery::put_instances(update).for_each(|instance| self.note_instance(instance));
     }
 
     fn note_instance(&mut self, instance: &Instance) {

@@ -209,7 +209,7 @@ impl Obstacles {
                 let reason = member.not_ready_reason()?;
                 let is_selected = routes
                     .selectors_of(&member.endpoint.service)
-                    .filter(|s| s.service.is_some() || !routes.is_internal(&record.service))
+                    .filter(|s| s.service.is_some() || !routes.is_only_named(&record.service))
                     .any(|s| s.matches(&record.service, &record.version))
                     || routes.subsets_of(&member.endpoint.service).any(|(subset, _)| record.is_in(subset));
                 return is_selected.then_some(Obstacle::NotReady(reason));

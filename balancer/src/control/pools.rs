@@ -94,7 +94,7 @@ impl Pools {
     ) {
         self.reselected.extend(services.iter().cloned());
         let is_moved =
-            |service: &&Arc<str>| routes.is_internal(service) != self.table.routes.is_internal(service);
+            |service: &&Arc<str>| routes.is_only_named(service) != self.table.routes.is_only_named(service);
         self.touched.extend(services.iter().filter(is_moved).cloned());
         self.table.routes = routes;
         self.table.removed_routes.extend(removed);

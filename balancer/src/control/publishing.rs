@@ -19,6 +19,10 @@ const BUILD_PAUSE_MAX: Duration = Duration::from_millis(30);
 impl Control {
     /// Returns the earliest time at which to publish the changes.
     pub(super) fn table_due(&self) -> Instant {
+        // Until the stored routes arrive, the default pool would get their requests.
+        if self.sources.has_default_pool() && self.sources.is_waiting() && !self.discovery.is_known() {
+            return self.next_check;
+        }
         self.state.awaits_probes_until().map_or(self.next_table, |until| until.max(self.next_table))
     }
 

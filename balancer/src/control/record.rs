@@ -67,6 +67,9 @@ pub struct Record {
     /// Whether its supervisor has registered it before the end of a deploy's checks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_being_checked: bool,
+    /// See [`flux_client::rotation::has_automatic_port`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_automatic_port: bool,
     /// The deadline of its drains, if it has one of its own. Not validated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Box<str>>,

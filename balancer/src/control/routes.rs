@@ -11,6 +11,7 @@ use tracing::{info, warn};
 
 use super::Control;
 use super::record::{Change, Event, Record};
+use super::route_history::RouteHistory;
 use super::store::Store;
 use super::withheld::Withheld;
 use crate::route::Routes;
@@ -22,7 +23,7 @@ mod tagged;
 
 use cache::Cache;
 use merged::Merged;
-use stored::Stored;
+use stored::{Stored, service_of};
 use tagged::Tagged;
 
 #[cfg(test)]
@@ -54,6 +55,7 @@ pub struct RouteSources {
     /// The revision of the last update that this process has got.
     revision: Option<u64>,
     pub(super) withheld: Withheld,
+    pub(super) history: RouteHistory,
 }
 
 impl RouteSources {
@@ -72,6 +74,7 @@ impl RouteSources {
             revision: None,
             hold,
             withheld: Withheld::default(),
+            history: RouteHistory::default(),
         }
     }
 
@@ -93,6 +96,16 @@ impl RouteSources {
             }),
             Change::Progress { .. } => {}
         }
+    }
+
+    /// Whether the current routes have a default pool.
+    pub fn has_default_pool(&self) -> bool {
+        self.merged.routes.has_default_pool()
+    }
+
+    /// Whether the stored routes are followed, but have not arrived.
+    pub fn is_waiting(&self) -> bool {
+        self.is_waiting
     }
 
     /// Waits until the stored routes are saved.
@@ -130,6 +143,8 @@ impl Control {
         sources.stored.reinstall(&before, &mut sources.merged);
         sources.tagged.forget_routes();
         sources.merged.set_internal(&self.internal);
+        let routed = sources.history.services().keys().map(|service| Arc::from(service.as_str()));
+        sources.merged.set_routed(routed, &sources.history);
         self.state.set_routes(Arc::new(sources.merged.routes.clone()), now);
         if sources.merged.formats() != formats {
             self.state.read_tags(&sources.merged.formats(), now);
@@ -145,6 +160,10 @@ impl Control {
     pub(super) fn awaits_routes(&mut self, now: Instant) -> bool {
         let sources = &mut self.sources;
         if !sources.is_waiting {
+            return false;
+        }
+        if self.tables.is_unsupported(Table::Routes) {
+            sources.is_waiting = false;
             return false;
         }
         let until = *sources.wait_until.get_or_insert_with(|| {
@@ -166,8 +185,12 @@ impl Control {
             Ok(rows) if rows.is_empty() => {}
             Ok(rows) => {
                 info!(routes = rows.len(), "stored routes restored from disk");
-                let RouteSources { stored, merged, .. } = &mut self.sources;
-                rows.iter().for_each(|(key, json)| stored.put(key, json, merged));
+                let RouteSources { stored, merged, history, .. } = &mut self.sources;
+                for (key, json) in &rows {
+                    stored.put(key, json, merged);
+                    // The saved catalog names the cluster, unless it is older than the route.
+                    history.note(service_of(key), "", stored.is_protected(key));
+                }
                 self.merge_routes(now);
             }
             Err(error) => warn!(%error, "cannot read the saved routes; starting without them"),
@@ -177,9 +200,12 @@ impl Control {
     /// Applies a change of the registry's table of routes.
     pub(super) fn apply_routes(&mut self, mut update: TableUpdate, now: Instant) {
         self.sources.is_waiting = false;
+        let cluster_id = update.position.cluster_id.clone();
+        let replaces_restored =
+            self.sources.revision.is_none() && self.was_restored_from_other_than(&cluster_id);
         self.withhold_routes(&mut update, now);
-        let RouteSources { stored, merged, cache, hold, hold_until, .. } = &mut self.sources;
-        if update.position.revision == 0 && !stored.rows().is_empty() {
+        let RouteSources { stored, merged, cache, hold, hold_until, history, .. } = &mut self.sources;
+        if update.position.revision == 0 && !stored.rows().is_empty() && !replaces_restored {
             if hold_until.is_none() {
                 let time = humantime::format_duration(*hold);
                 warn!(%time, "the registry has never had routes and may have lost its data; keeping them for now");
@@ -199,6 +225,7 @@ impl Control {
                 Some(row) => stored.put(key, &String::from_utf8_lossy(&row.value), merged),
                 None => stored.delete(key, merged),
             }
+            history.note(service_of(key), &cluster_id, stored.is_protected(key));
         }
         if replaces_all || !update.rows.is_empty() {
             info!(revision = update.position.revision, changed = update.rows.len(), "stored routes changed");
@@ -268,6 +295,11 @@ impl Control {
         if self.internal.take_changed() {
             self.sources.merged.set_internal(&self.internal);
             self.report_kept_internal();
+            self.save_before_acknowledging(now);
+        }
+        let routed = self.sources.history.take_changed();
+        if !routed.is_empty() && self.sources.has_default_pool() {
+            self.sources.merged.set_routed(routed, &self.sources.history);
             self.save_before_acknowledging(now);
         }
         let RouteSources { stored, tagged, last_tagged, merged, .. } = &mut self.sources;

@@ -69,6 +69,9 @@ impl Control {
         saved.following = self.participant.following();
         self.saved_members.clone_from(&saved.following.members);
         saved.withheld_routes = self.sources.withheld.clone();
+        if self.sources.has_default_pool() {
+            saved.routed = self.sources.history.services().clone();
+        }
         let wall_time = |at: Instant| SystemTime::now() - at.elapsed();
         saved.expired = self.state.expired().map(|(record, at)| (record.id.clone(), wall_time(at))).collect();
         let (store, waiter) = (store.clone(), self.save_waiter.take());
@@ -91,9 +94,16 @@ impl Control {
             now + took.map_or(SAVE_RETRY_DELAY, |took| (took * SAVE_PAUSE_FACTOR).min(SAVE_PAUSE_MAX));
     }
 
+    /// Whether the state from disk belongs to a cluster other than `cluster_id`, as after the registry was wiped.
+    pub(super) fn was_restored_from_other_than(&self, cluster_id: &str) -> bool {
+        self.restored_cluster.as_ref().is_some_and(|restored| restored != cluster_id)
+    }
+
     pub(super) fn restore(&mut self) {
         let mut loaded = self.store.as_ref().map(Store::load);
         if let Some(Ok(Some(saved))) = &mut loaded {
+            self.restored_cluster = saved.following.cluster_id().map(str::to_owned);
+            self.sources.history.restore(std::mem::take(&mut saved.routed));
             self.participant.resume(std::mem::take(&mut saved.following));
             self.sources.withheld = std::mem::take(&mut saved.withheld_routes);
             self.internal.restore(std::mem::take(&mut saved.internal), std::mem::take(&mut saved.calls));

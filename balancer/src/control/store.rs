@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::hosts::KnownAddresses;
 use super::internal::{Calls, Marks};
 use super::record::{Deploys, PreviousTraffic, Record, RequestLimits, Traffic};
+use super::route_history::RoutedServices;
 pub use super::withheld::RouteRows;
 use super::withheld::Withheld;
 use crate::pool::Protocol;
@@ -75,6 +76,9 @@ pub struct Saved {
     /// The registry's routes that are not served, because a rollback has removed their protection.
     #[serde(default, skip_serializing_if = "Withheld::is_empty")]
     pub withheld_routes: Withheld,
+    /// The services that the default pool leaves out, if there is one.
+    #[serde(default, skip_serializing_if = "RoutedServices::is_empty")]
+    pub routed: RoutedServices,
     /// When the lease expired, for those of `records` that are kept under `keepExpired`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub expired: BTreeMap<String, SystemTime>,
@@ -106,6 +110,7 @@ impl Saved {
             addresses: KnownAddresses::new(),
             following: Following::default(),
             withheld_routes: Withheld::default(),
+            routed: RoutedServices::new(),
             expired: BTreeMap::new(),
         }
     }
@@ -147,9 +152,8 @@ pub struct Store {
 }
 
 impl Store {
-    /// Opens the cache of the balancer `name` in `dir`, creating the directory if necessary.
-    pub fn open(dir: &Path, name: &str) -> io::Result<Store> {
-        std::fs::create_dir_all(dir)?;
+    /// Opens the cache of the balancer `name` in the existing directory `dir`.
+    pub fn open(dir: &Path, name: &str) -> Store {
         let store = Store {
             path: state_file(dir, "endpoints", name),
             routes_path: state_file(dir, "routes", name),
@@ -166,7 +170,7 @@ impl Store {
                 }
             }
         }
-        Ok(store)
+        store
     }
 
     /// Returns the random number by which the registry recognises this balancer at another address. The first call stores it.

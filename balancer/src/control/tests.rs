@@ -101,7 +101,7 @@ async fn requests_stay_held_until_the_catalog_is_as_new_as_the_end_of_their_hold
 #[tokio::test]
 async fn latest_catalog_is_saved_at_shutdown() {
     let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(dir.path(), "lb").unwrap();
+    let store = Store::open(dir.path(), "lb");
     let mut control = control(Some(store.clone()));
     control.apply_update(reset(7, &["a"]), Instant::now());
     // Simulate the pause after a slow save.
@@ -117,7 +117,7 @@ async fn latest_catalog_is_saved_at_shutdown() {
 #[tokio::test]
 async fn failed_save_is_retried() {
     let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(dir.path(), "lb").unwrap();
+    let store = Store::open(dir.path(), "lb");
     let mut control = control(Some(store.clone()));
     control.apply_update(reset(7, &["a"]), Instant::now());
     let mut save = async || {
@@ -164,7 +164,7 @@ async fn probed_flag_is_set_by_a_received_catalog_without_endpoints_to_probe() {
     let drain =
         |record: &record::Record| record::Record { intent: record::InstanceStatus::Drain, ..record.clone() };
     let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(dir.path(), "lb").unwrap();
+    let store = Store::open(dir.path(), "lb");
     store.save(&store::Saved::new(7, received.state.records().map(|it| drain(it).into()).collect())).unwrap();
     assert!(!control(Some(store)).discovery.probed.initialized(), "a saved catalog may be outdated");
 }

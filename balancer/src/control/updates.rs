@@ -11,7 +11,10 @@ use super::{Control, discovery, notes};
 
 impl Control {
     pub(super) fn apply_update(&mut self, update: flux_client::Update, now: Instant) {
-        self.internal.note_update(&update, |service| !self.state.records_of(&service.into()).is_empty());
+        let has_instances = |service: &str| !self.state.records_of(&service.into()).is_empty();
+        self.internal.note_update(&update, has_instances);
+        self.sources.history.trim(has_instances);
+        discovery::put_instances(&update).for_each(|instance| self.sources.history.note_instance(instance));
         let change = discovery::change(update);
         match &change {
             Change::Reset { revision, records } => {
@@ -26,6 +29,7 @@ impl Control {
         self.apply_change(change, now);
         self.pauses.hold_after_rollback(reverted, &mut self.state, now);
         if is_reset {
+            self.leave_other_clusters(now);
             self.pauses.await_settings(&mut self.state, now);
             let ids =
                 self.state.expired().take(notes::NOTES_MAX).map(|(it, _)| (it.id.clone(), it.incarnation));
@@ -35,6 +39,20 @@ impl Control {
         }
         self.unacknowledged = Some(self.state.revision());
         self.announce_catalog(now);
+    }
+
+    /// Forgets what a new catalog has made obsolete, if it is from another cluster.
+    fn leave_other_clusters(&mut self, now: Instant) {
+        let following = self.participant.following();
+        let Some(cluster_id) = following.cluster_id() else { return };
+        self.sources.history.follow_cluster(cluster_id);
+        let is_first = self.unacknowledged.is_none() && !self.discovery.received.initialized();
+        if is_first && self.was_restored_from_other_than(cluster_id) {
+            for id in Vec::from_iter(self.state.expired().map(|(record, _)| record.id.clone())) {
+                self.state.drop_expired(&id, "it is from the saved state of another cluster", now);
+            }
+        }
+        self.merge_routes(now);
     }
 
     /// Returns the services in which `change` brings back an earlier registration of an id, which may have been draining.

@@ -328,9 +328,9 @@ impl RequestContext {
         }
         let forwarding = self.local.table.routes.forwarding();
         if self.is_internal {
-            internal::keep_forwarding_headers(request, client.peer, forwarding.trusted.is_some(), head);
+            internal::keep_forwarding_headers(request, client.peer, head);
         }
-        prefix::announce(self.route(), request, forwarding.trusted.is_some() && !self.is_internal, head);
+        prefix::announce(self.route(), request, !self.is_internal, head);
         max_forwards::decrement(request, head);
         if self.local.table.routes.has_internal() {
             internal::announce(endpoint.address.port, head);

@@ -166,7 +166,7 @@ pub fn explain(table: &Table, question: &ExplainRequest) -> Explanation {
     };
     let index = found.unwrap_or_else(|_| routes.no_route_index());
     if internal.is_none() && is_scrape(&request, routes, index) {
-        let why = "the balancer answers with its own metrics".to_owned();
+        let why = "the balancer answers with its own metrics, or with 404".to_owned();
         return Explanation::without_endpoint(table, Outcome::AnsweredHere, why);
     }
     let route = routes.get(index);

@@ -37,11 +37,11 @@ pub fn client_info<'a>(
     protocol: &'static str,
 ) -> ClientInfo<'a> {
     let (address, scheme) = real.map_or((peer, scheme), |real| (&real.address, real.scheme));
-    ClientInfo { address, peer, protocol, scheme }
+    ClientInfo { address, peer, protocol, scheme, is_forwarded: real.is_some() }
 }
 
-/// Verifies the forwarding headers of a request that arrived from the address `peer` with `scheme`. Returns `None`,
-/// and changes nothing, unless `trustedProxies` is set.
+/// Verifies the forwarding headers of a request that arrived from the address `peer` with `scheme`. Returns `None`
+/// if it had none, so that the peer is the client.
 #[inline]
 pub fn resolve(
     settings: &Forwarding,
@@ -49,7 +49,12 @@ pub fn resolve(
     peer: &str,
     scheme: &'static str,
 ) -> Option<Box<RealClient>> {
-    Some(Box::new(verify(settings.trusted.as_ref()?, request, peer, scheme)))
+    let trusted = &settings.trusted;
+    if request.fields.iter().any(|field| describes_client(trusted, field.text)) {
+        return Some(Box::new(verify(trusted, request, peer, scheme)));
+    }
+    name_client(&mut request.fields, peer, scheme);
+    None
 }
 
 fn verify(trusted: &TrustedProxies, request: &mut Request, peer: &str, scheme: &'static str) -> RealClient {
@@ -59,7 +64,7 @@ fn verify(trusted: &TrustedProxies, request: &mut Request, peer: &str, scheme: &
         let is_source = field.text.eq_ignore_ascii_case(trusted.header.as_bytes());
         match is_trusted {
             true => is_source || !(field.text.contains(&b'_') && is_forwarding_header(field.text)),
-            false => !is_forwarding_header(field.text) && !is_spelling_of(field.text, &trusted.header),
+            false => !describes_client(trusted, field.text),
         }
     });
     let report = Report::read(trusted, request);
@@ -123,8 +128,7 @@ fn replace_headers(fields: &mut Fields, report: &Report, client: &RealClient) {
     if !report.addresses.is_empty() {
         fields.push(b"x-forwarded-for", report.addresses.join(", ").as_bytes());
     }
-    fields.push(b"x-forwarded-proto", scheme.as_bytes());
-    fields.push(REAL_IP.as_bytes(), address.as_bytes());
+    name_client(fields, address, scheme);
     let Some(host) = &report.forwarded_host else { return };
     let node = if address.contains(':') { format!("\"[{address}]\"") } else { address.clone() };
     let mut forwarded = format!("for={node};proto={scheme}").into_bytes();
@@ -133,6 +137,16 @@ fn replace_headers(fields: &mut Fields, report: &Report, client: &RealClient) {
         fields.push(b"x-forwarded-host", host);
     }
     fields.push(FORWARDED.as_bytes(), &forwarded);
+}
+
+fn name_client(fields: &mut Fields, address: &str, scheme: &str) {
+    fields.push(b"x-forwarded-proto", scheme.as_bytes());
+    fields.push(REAL_IP.as_bytes(), address.as_bytes());
+}
+
+/// Whether `name` is a forwarding header or the `clientIpHeader`.
+fn describes_client(trusted: &TrustedProxies, name: &[u8]) -> bool {
+    is_forwarding_header(name) || is_spelling_of(name, &trusted.header)
 }
 
 /// Whether `name`, with hyphens or underscores, is a header in which a proxy describes the client's request.

@@ -23,13 +23,13 @@ pub fn is_from_balancer(request: &Request, port: u16) -> bool {
     request.fields.get_all(NAME).any(|value| value == digits(port, &mut [0; 5]))
 }
 
-/// Makes `head`, the upstream head of a call from `peer`, name the client that the caller has named. With `names_client`, it
-/// gets `X-Real-IP` as a public request does.
-pub fn keep_forwarding_headers(request: &Request, peer: &str, names_client: bool, head: &mut impl FieldSink) {
+/// Makes `head`, the upstream head of a call from `peer`, name the client that the caller has named. If it has named
+/// none, the call gets `X-Real-IP` as a public request does.
+pub fn keep_forwarding_headers(request: &Request, peer: &str, head: &mut impl FieldSink) {
     let named: Vec<&[u8]> = request.fields.all(Name::XForwardedFor).collect();
     if !named.is_empty() {
         head.set("x-forwarded-for", &named.join(&b", "[..]));
-    } else if names_client && request.fields.get_all(b"x-real-ip").next().is_none() {
+    } else if request.fields.get_all(b"x-real-ip").next().is_none() {
         head.add(b"x-real-ip", peer.as_bytes());
     }
 }

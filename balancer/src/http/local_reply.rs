@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::fmt::Display;
+use std::net::IpAddr;
 use std::time::{Duration, Instant};
 
 use balancer_http1::{Framing, Request};
@@ -21,7 +22,7 @@ use crate::route::{Action, MatchError, Route, Routes};
 use crate::telemetry::access::reason::Reason;
 use crate::telemetry::request_info::ClientInfo;
 
-/// Metrics are also served on the data port, because existing scrape configurations expect them there.
+/// Metrics are also served on the data port, because the original's Prometheus scrapes them there, over loopback.
 const METRICS_PATH: &str = "/metrics";
 
 /// Where the body of a [`LocalReply`] comes from.
@@ -79,7 +80,7 @@ impl LocalReply {
     }
 }
 
-/// Returns whether `request` is for the balancer's own metrics.
+/// Returns whether `request` asks for the balancer's own metrics. It reaches no instance, whose metrics are private too.
 ///
 /// Any route of the file that names the path disables this for all requests, even those it does not match. Otherwise, making that
 /// route more specific would expose the metrics that it is meant to hide. A route from the registry gets the path only if it
@@ -89,6 +90,13 @@ pub fn is_scrape(request: &Request, routes: &Routes, index: usize) -> bool {
         && matches!(request.method, Method::GET | Method::HEAD)
         && !routes.has_path(METRICS_PATH)
         && !routes.rules(index).is_some_and(|rules| rules.has_path(METRICS_PATH))
+}
+
+/// Whether the client runs on this machine. A proxy on this machine reveals itself by its headers.
+fn is_local(request: &Request, client: &ClientInfo<'_>) -> bool {
+    client.peer.parse().is_ok_and(|peer: IpAddr| peer.to_canonical().is_loopback())
+        && !client.is_forwarded
+        && request.fields.get_all(b"via").next().is_none()
 }
 
 /// Returns the reply to a check of the readiness URL. Any other request counts as a visit.
@@ -135,7 +143,7 @@ pub fn filter_request(
     }
     if is_scrape(request, &context.local.table.routes, context.route_index) {
         context.metrics.exclude();
-        if !context.worker.exposition.is_public() {
+        if !context.worker.exposition.is_on_data_port() || !is_local(request, client) {
             return Some(LocalReply::plain(
                 StatusCode::NOT_FOUND,
                 "Metrics are served only on the admin port",

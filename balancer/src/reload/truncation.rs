@@ -1,4 +1,4 @@
-//! Recognises a configuration file that was emptied or only partly written. Such a file is often valid, but applying it
+//! Recognises a configuration file that was only partly written. Such a file is often valid, but applying it
 //! would remove routes, restrictions or TLS.
 
 use super::Trigger;
@@ -20,12 +20,11 @@ pub fn check(
     in_place: bool,
     trigger: Trigger,
 ) -> Result<Option<&'static str>, &'static str> {
-    if old.sections.any && !new.sections.any {
-        return Err("the file has no settings; restore it, or restart the balancer to use the defaults");
-    }
     if old.sections.routes && !new.sections.routes {
-        return Err("the file no longer has routes, which would expose every service; \
-                    if that is intended, write routes: [{ service: \"*\" }]");
+        return Err(
+            "the file no longer has routes, which would expose every service without a stored route; \
+                    if that is intended, restart the balancer",
+        );
     }
     if old.sections.listeners && !new.sections.listeners && !new.sections.port_or_host {
         return Err("the file no longer has listeners, which would serve plain HTTP on 0.0.0.0:8080; \

@@ -94,7 +94,10 @@ impl Routes {
             Ok(index) if self.source(index) == Source::Internal => {
                 "the call names this internal service".to_owned()
             }
-            Ok(_) if !self.has_matcher() => "the only route matches every request".to_owned(),
+            Ok(0) if self.has_default_pool() => {
+                "no stored route matches, so the default pool gets it".to_owned()
+            }
+            Ok(0) if !self.has_matcher() => "the only route matches every request".to_owned(),
             Ok(_) => "it is the most specific route that matches the request".to_owned(),
             Err(why) => why.to_string(),
         }

@@ -7,8 +7,8 @@ use crate::cidr::AddressRange;
 /// How the balancer reads and writes the headers that describe a request's path through proxies.
 #[derive(Clone, Debug, Default)]
 pub struct Forwarding {
-    /// `None` if `trustedProxies` is not set. Forwarding headers then pass unchecked, and the balancer ignores them.
-    pub trusted: Option<TrustedProxies>,
+    /// The keys `trustedProxies` and `clientIpHeader`.
+    pub trusted: TrustedProxies,
     /// The balancer's name in `Via`, if that header is enabled.
     pub via: Option<String>,
 }
@@ -20,6 +20,15 @@ pub struct TrustedProxies {
     pub ranges: Vec<AddressRange>,
     /// The header in which they report the client's address, in lower case.
     pub header: String,
+}
+
+/// The default of `clientIpHeader`.
+pub const CLIENT_IP_HEADER: &str = "x-forwarded-for";
+
+impl Default for TrustedProxies {
+    fn default() -> TrustedProxies {
+        TrustedProxies { ranges: Vec::new(), header: CLIENT_IP_HEADER.to_owned() }
+    }
 }
 
 impl TrustedProxies {

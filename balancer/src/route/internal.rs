@@ -94,11 +94,6 @@ impl Routes {
         self.internal.services.contains_key(service)
     }
 
-    /// Whether the routes to all services omit `service`. A request for any service must not reach a database either.
-    pub fn is_only_named(&self, service: &str) -> bool {
-        self.is_internal(service) || self.is_tcp_service(service)
-    }
-
     /// Makes a service internal that is not.
     pub fn add_internal(&mut self, service: Arc<str>, calls: CallSettings, changes: &mut RouteChanges) {
         let has_listener = self.internal.defaults.is_some();

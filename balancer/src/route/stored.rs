@@ -130,6 +130,10 @@ pub(super) struct Registered {
 }
 
 impl Registered {
+    pub fn is_empty(&self) -> bool {
+        self.entries.len() == self.free.size()
+    }
+
     fn entry(&self, index: usize) -> Option<&Entry> {
         self.entries.get(index.checked_sub(FIRST)?)?.as_deref()
     }

@@ -28,8 +28,13 @@ use crate::telemetry::request_info::ClientInfo;
 use crate::upstream::error::ConnectError;
 use crate::upstream::retry::{Fault, RequestBody};
 
-const CLIENT: ClientInfo<'static> =
-    ClientInfo { address: "192.0.2.1", peer: "192.0.2.1", protocol: "HTTP/1.1", scheme: "http" };
+const CLIENT: ClientInfo<'static> = ClientInfo {
+    address: "192.0.2.1",
+    peer: "192.0.2.1",
+    protocol: "HTTP/1.1",
+    scheme: "http",
+    is_forwarded: false,
+};
 
 /// A running balancer.
 pub struct Embedded {
@@ -64,8 +69,14 @@ impl Embedded {
     ) -> anyhow::Result<Embedded> {
         let common = Common::new(config, Arc::default(), Default::default());
         let edges = Edges { client, prober, tls: UpstreamTls::default(), open_ports: Box::new(|_, _| None) };
-        let (control, reporter) =
-            build_control(config, watch::channel(config.routes.clone()).1, edges, &common)?;
+        let state_dir = super::state_dir::create(&config.state_dir)?;
+        let (control, reporter) = build_control(
+            config,
+            state_dir.as_deref(),
+            watch::channel(config.routes.clone()).1,
+            edges,
+            &common,
+        )?;
         tasks.spawn(traffic::report(reporter.attempts.clone(), control.participant()));
         let shared = routing_state(config, reporter, control.discovery_status(), &common);
         tasks.spawn(open_when_ready(control.discovery_status(), shared.open.clone()));

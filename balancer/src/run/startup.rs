@@ -1,6 +1,7 @@
 //! Builds the parts of the balancer, connects them and starts them.
 
 use std::os::fd::AsFd;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::time::{Duration, Instant};
@@ -21,7 +22,7 @@ use super::signals::on_hangup;
 use super::telemetry::Exporters;
 use super::upgrade::{self, Upgrader};
 use super::workers::Workers;
-use super::{certificates, sockets, systemd};
+use super::{certificates, sockets, state_dir, systemd};
 use crate::acme::{self, Acme};
 use crate::admin::{self, Admin};
 use crate::admin_tokens::AdminTokens;
@@ -140,9 +141,11 @@ pub async fn start(loaded: &Loaded) -> anyhow::Result<Running> {
     };
     let edges =
         Edges { client: config.registry_client(), prober: Arc::new(prober), tls: upstream_tls, open_ports };
-    let (control, reporter) = build_control(config, routes, edges, &common)?;
+    let state_dir = state_dir::create(&config.state_dir)?;
+    let (control, reporter) = build_control(config, state_dir.as_deref(), routes, edges, &common)?;
     let acme = Acme::new(acme::Parts {
         config,
+        state_dir: state_dir.as_deref(),
         participant: control.participant(),
         routes: control.routes(),
         listeners: listeners.clone(),
@@ -255,6 +258,7 @@ fn registry_tls(config: &Config) -> Result<Option<Arc<flux_tls::Client>>, flux_t
 
 pub(super) fn build_control(
     config: &Config,
+    state_dir: Option<&Path>,
     routes: watch::Receiver<Arc<Routes>>,
     Edges { client, prober, tls, open_ports }: Edges,
     common: &Common,
@@ -262,17 +266,14 @@ pub(super) fn build_control(
     let (mut reporter, reports) = report::channel(common.metrics.reports_dropped.clone());
     let client =
         client.metrics(common.metrics.registry()).build().context("cannot set up the registry client")?;
-    let store = config.state_dir.as_ref().map(|dir| Store::open(dir, &config.name)).transpose();
-    let store = store.context("cannot use the state directory")?;
+    let store = state_dir.map(|dir| Store::open(dir, &config.name));
+    // Machines that share a home directory have the same default, and must not pass for one balancer.
+    let identity = store.as_ref().filter(|_| config.state_dir.configured().is_some()).map(Store::identity);
     let control = Control::new(Parts {
         name: config.name.clone(),
         readiness: common.readiness.clone(),
         policy: config.health.clone(),
-        participant: flux_client::internal::participate(
-            &client,
-            &config.name,
-            store.as_ref().map(Store::identity),
-        ),
+        participant: flux_client::internal::participate(&client, &config.name, identity),
         settings: client.watch_settings(),
         client,
         reports,
@@ -307,10 +308,6 @@ fn build_admin(
 ) -> anyhow::Result<Arc<Admin>> {
     let tokens =
         config.admin_token_file.as_deref().map(AdminTokens::load).transpose().map_err(anyhow::Error::msg)?;
-    if tokens.is_none() && !config.admin.ip().to_canonical().is_loopback() {
-        let address = config.admin;
-        warn!(%address, "any client that reaches the admin port can stop this balancer; set adminTokenFile");
-    }
     Ok(Arc::new(Admin {
         tokens,
         open: CancellationToken::new(),
@@ -340,7 +337,7 @@ fn worker_state(
     Shared {
         open: admin.open.clone(),
         limits,
-        exposition: Exposition::new(move || for_metrics.exposition()).with_public(admin.tokens.is_none()),
+        exposition: Exposition::new(move || for_metrics.exposition()).with_data_port(admin.tokens.is_none()),
         access: exporters.access_log(),
         tracer: exporters.tracer(),
         ..routing_state(config, reporter, admin.discovery.clone(), common)

@@ -215,8 +215,9 @@ impl Write for Target {
     }
 }
 
+/// The log has the addresses of clients and instances, so other users cannot read a new file.
 fn append(path: &Path) -> io::Result<File> {
-    flux_input::output::append(path, 0o666)
+    flux_input::output::append(path, 0o660)
 }
 
 struct Writer {

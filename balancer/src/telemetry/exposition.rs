@@ -1,6 +1,6 @@
 //! The cached response body of `/metrics` on the data port.
 //!
-//! Any client can request it without reading the response. With many endpoints it is large, and rendering it would
+//! A client can request it without reading the response. With many endpoints it is large, and rendering it would
 //! stall a worker. It is therefore rendered on a blocking thread, one rendering at a time, and reused for a second.
 
 use std::sync::Arc;
@@ -21,23 +21,23 @@ const CACHE_TTL: Duration = Duration::from_secs(1);
 pub struct Exposition {
     render: Arc<dyn Fn() -> String + Send + Sync>,
     cached: Arc<Mutex<Option<(Instant, Bytes)>>>,
-    is_public: bool,
+    is_on_data_port: bool,
 }
 
 impl Exposition {
     /// Creates an empty cache that calls `render` to fill itself.
     pub fn new(render: impl Fn() -> String + Send + Sync + 'static) -> Exposition {
-        Exposition { render: Arc::new(render), cached: Arc::default(), is_public: true }
+        Exposition { render: Arc::new(render), cached: Arc::default(), is_on_data_port: true }
     }
 
-    /// Sets whether the data port serves the metrics. It does not if the admin API requires a token for them.
-    pub fn with_public(self, is_public: bool) -> Exposition {
-        Exposition { is_public, ..self }
+    /// Sets whether the data port serves the metrics to loopback clients. It does not if the admin API requires a token for them.
+    pub fn with_data_port(self, is_on_data_port: bool) -> Exposition {
+        Exposition { is_on_data_port, ..self }
     }
 
     /// Whether the data port serves the metrics.
-    pub fn is_public(&self) -> bool {
-        self.is_public
+    pub fn is_on_data_port(&self) -> bool {
+        self.is_on_data_port
     }
 
     /// Returns the metrics in the Prometheus text format.

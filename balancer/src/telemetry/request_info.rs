@@ -21,6 +21,8 @@ pub struct ClientInfo<'a> {
     pub protocol: &'static str,
     /// `http` or `https`.
     pub scheme: &'static str,
+    /// Whether the request arrived on a public listener with forwarding headers, trusted or not.
+    pub is_forwarded: bool,
 }
 
 /// The result of a request.

@@ -227,7 +227,7 @@ fn collected(source: impl std::io::Read + Send + 'static) -> Arc<Mutex<Vec<Strin
     all
 }
 
-/// Returns a command that runs the balancer in `dir`, without inherited `BALANCER_*` and `REGISTRY_*` variables.
+/// Returns a command that runs the balancer in `dir`, with its state there too, and without inherited `BALANCER_*` and `REGISTRY_*` variables.
 pub fn command(dir: &Path) -> Command {
     wrapped_command(&[], dir)
 }
@@ -243,7 +243,7 @@ pub fn wrapped_command(through: &[&str], dir: &Path) -> Command {
     for name in ours {
         command.env_remove(name);
     }
-    command.current_dir(dir).env("NO_COLOR", "1");
+    command.current_dir(dir).env("NO_COLOR", "1").env("XDG_STATE_HOME", dir);
     command
 }
 

@@ -262,7 +262,7 @@ async fn file_with_the_other_extension_causes_a_warning() {
 #[test]
 fn check_warns_about_settings_without_effect() {
     let (dir, pki) = (tempfile::tempdir().unwrap(), testkit::pki::Pki::new());
-    let config = "port: 0\nhost: 127.0.0.1\nzoneHealthyMin: 50\nstickyDrainIdleTimeout: 1m";
+    let config = "port: 0\nhost: 127.0.0.1\nzoneHealthyMin: 50\nstickyDrainIdleTimeout: 1m\nroutes: [{ service: web }]";
     std::fs::write(dir.path().join("a.yaml"), config).unwrap();
     let mut command = command(dir.path());
     command.args(["check", "a.yaml", "--config", "b.yaml", "--sticky-secret", &"s".repeat(32)]);

@@ -6,6 +6,8 @@ use std::time::Duration;
 use futures_util::{SinkExt, StreamExt};
 use http::Method;
 use http_body_util::BodyExt;
+use serde_json::json;
+use tokio::io::AsyncBufReadExt;
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
@@ -115,4 +117,33 @@ async fn grpc_calls_end_as_unavailable_between_two_messages() {
     let body = timeout(TIMEOUT, streaming.into_body().collect()).await.unwrap().unwrap();
     assert_eq!(body.trailers().unwrap()["grpc-status"], "14");
     assert!(body.to_bytes().chunks(7).all(|message| message == b"\0\0\0\0\x02ab"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn expired_server_without_keep_alive_is_kept_unless_it_looks_crashed() {
+    let (registry, _, lb) = system_with(0, "").await;
+    let serve = async |mut connection: scripted::Connection| {
+        let _ = connection.stream.read_line(&mut String::new()).await;
+        connection.respond("200 OK\r\nconnection: close", "").await;
+    };
+    let mut servers = Vec::new();
+    for (id, service, supervisor) in [
+        ("a", "pair", ""),
+        ("b", "pair", ""),
+        ("c", "automatic", "run"),
+        ("d", "fixed", "run-on-fixed-port"),
+        ("e", "own", ""),
+    ] {
+        let server = scripted::ScriptedBackend::start(serve).await;
+        registry.register_as(
+            id,
+            &server.url,
+            &json!({"service": service, "metadata": {"flux-supervisor": supervisor}}),
+        );
+        servers.push(server);
+    }
+    lb.wait_for_rotation(&["a", "b", "c", "d", "e"]).await;
+    ["a", "b", "c", "d", "e"].into_iter().for_each(|id| registry.expire(id));
+    lb.wait_for_rotation(&["a", "b", "c"]).await;
+    assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
 }

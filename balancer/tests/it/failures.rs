@@ -91,7 +91,7 @@ async fn half_broken() -> (Registry, ClosingBackend, Backend, Balancer) {
     let (breaker, good) = (ClosingBackend::start().await, Backend::start("good"));
     registry.register("breaker", &breaker.url());
     registry.register("good", &good.url());
-    let lb = Balancer::start(&registry, &[]).await;
+    let lb = Balancer::start(&registry, &["--strategy", "round_robin"]).await;
     lb.wait_for_rotation(&["breaker", "good"]).await;
     (registry, breaker, good, lb)
 }
@@ -332,7 +332,7 @@ async fn retry_budget_limits_retries_to_a_failing_service() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn retry_budget_is_per_route() {
-    let routes = "workers: 1\noutlierDetection: { enabled: false }
+    let routes = "workers: 1\nstrategy: round_robin\noutlierDetection: { enabled: false }
 routes: [{ service: lost, match: { path: /lost } }, { service: web }]";
     let (registry, _backends, lb) = routes::system(&["w web"], routes).await;
     let breaker = ClosingBackend::start().await;

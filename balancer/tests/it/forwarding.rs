@@ -1,6 +1,8 @@
 //! The headers that an intermediary reads and writes: the client's address, prefixes, `Via` and `Max-Forwards`.
 
 use http::Method;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
 use crate::backend::RecordingBackend;
 use crate::balancer::{Balancer, eventually, system_with};
@@ -52,6 +54,50 @@ async fn only_trusted_proxies_can_name_the_client() {
         let field = format!("\"client\":\"{client}\"");
         assert!(lb.output().iter().any(|line| line.contains(&field)), "{:?}", lb.output());
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_peer_is_trusted_by_default() {
+    let (_registry, _backends, lb) = system_with(1, "").await;
+    let claims = [
+        ("x-forwarded-for", "192.0.2.66"),
+        ("x-real-ip", "192.0.2.66"),
+        ("x-forwarded-proto", "https"),
+        ("x-forwarded-host", "other.example"),
+    ];
+    for sent in [&claims[..], &[]] {
+        let response = get_from(STRANGER, &lb, "/", sent).await;
+        assert_eq!(
+            claims.map(|(name, _)| response.echoed(name)),
+            ["127.0.0.2", "127.0.0.2", "http", "shop.example"]
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_direct_loopback_client_gets_the_metrics() {
+    let (registry, backends, lb) = system_with(1, TRUSTED).await;
+    assert!(get_from(PROXY, &lb, "/metrics", &[]).await.text().contains("loadbalancer_backend_status"));
+    for header in [
+        ("x-forwarded-for", "127.0.0.1"),
+        ("forwarded", "for=192.0.2.1"),
+        ("x-real-ip", "::1"),
+        ("via", "1.1 a"),
+    ] {
+        for source in [PROXY, STRANGER] {
+            assert_eq!(get_from(source, &lb, "/metrics", &[header]).await.status, 404, "{header:?}");
+        }
+    }
+    assert_eq!(backends[0].requests(), 0);
+
+    let config = "listeners: [{ address: '127.0.0.1:0', proxyProtocol: true }]";
+    let lb = Balancer::spawn(&["--registry", &registry.url()], config).await;
+    let mut visitor = TcpStream::connect(lb.http).await.unwrap();
+    let sent = "PROXY TCP4 192.0.2.1 192.0.2.2 4711 80\r\nGET /metrics HTTP/1.0\r\n\r\n";
+    visitor.write_all(sent.as_bytes()).await.unwrap();
+    let mut response = String::new();
+    visitor.read_to_string(&mut response).await.unwrap();
+    assert!(response.starts_with("HTTP/1.0 404"), "{response}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -281,7 +327,8 @@ async fn empty_post_gets_a_length() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn translated_location_has_the_scheme_of_the_client() {
-    let settings = "routes: [{ service: web, rewrite: { host: inner, location: always } }]";
+    let settings =
+        "trustedProxies: [127.0.0.1]\nroutes: [{ service: web, rewrite: { host: inner, location: always } }]";
     let (_registry, _backend, lb) = crate::scripted::system(settings, async |mut connection| {
         while connection.head().await.is_some() {
             connection.respond("302 Found\r\nlocation: http://inner/login", "").await;

@@ -331,7 +331,7 @@ async fn h2c_endpoint_gets_health_checks_and_requests_over_http2() {
     assert_eq!(json["uri"], "http://shop.example:81/a%20b?q=%2F");
     let got = ["host", "te", "x-forwarded-for", "x-forwarded-proto", "content-length", "connection"];
     let got = got.map(|name| answer.echoed(name));
-    assert_eq!(got, ["", "trailers", "203.0.113.7, 127.0.0.1", "http", "4", ""]);
+    assert_eq!(got, ["", "trailers", "127.0.0.1", "http", "4", ""]);
     // Later requests reuse the upstream connection, although each has a new downstream connection.
     let head = client::send(lb.http, client::request(Method::HEAD, "/", &[], "")).await.unwrap();
     assert_eq!((head.status, head.body.len()), (200, 0));

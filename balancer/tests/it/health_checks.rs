@@ -43,7 +43,8 @@ async fn strict(
 #[tokio::test(flavor = "multi_thread")]
 async fn check_has_the_host_and_headers_of_a_route() {
     let system = System::start(
-        "routes:
+        "trustedProxies: [192.0.2.1]
+routes:
 - { match: { host: [a.test, b.test, c.test] }, service: last }
 - { match: { host: '*.wild.test' }, service: wild }
 - { match: { host: own.test }, service: own }

@@ -139,10 +139,7 @@ async fn header_rules_are_the_same_as_for_http1() {
     assert_eq!((answer.status, answer.json()["target"].as_str().unwrap()), (200, "/a%20b?q=%2F&q=2"));
     let names = ["host", "cookie", "x-forwarded-for", "x-forwarded-proto", "x-forwarded-host", "te"];
     let got = names.map(|name| answer.echoed(name));
-    assert_eq!(
-        got,
-        ["shop.example", "a=1; b=2", "203.0.113.7, 127.0.0.1", "http", "shop.example", "trailers"]
-    );
+    assert_eq!(got, ["shop.example", "a=1; b=2", "127.0.0.1", "http", "shop.example", "trailers"]);
     assert_eq!(answer.echoed("x-request-id").len(), 36);
     assert!(answer.header("set-cookie").starts_with("SESSIONID="), "{:?}", answer.headers);
     assert_eq!((answer.header("x-secret"), answer.header("connection")), (String::new(), String::new()));

@@ -17,7 +17,8 @@ use crate::load_balancing::wait_for_queued;
 use crate::registry::Registry;
 
 /// Ejects an endpoint after one failure, for longer than a test runs.
-const EJECT_AT_ONCE: &str = "outlierDetection: {failures: 1, baseEjection: 1m, maxEjection: 1m}\n";
+const EJECT_AT_ONCE: &str =
+    "strategy: round_robin\noutlierDetection: {failures: 1, baseEjection: 1m, maxEjection: 1m}\n";
 
 /// Waits until the access log has failed attempts for `path`, and returns them.
 async fn failed_attempts(lb: &Balancer, path: &str) -> Vec<Value> {

@@ -21,6 +21,7 @@ mod compression;
 mod configuration;
 mod connection_reuse;
 mod deadlines;
+mod default_pool;
 mod deploys;
 mod endpoint_changes;
 mod error_pages;
@@ -77,6 +78,7 @@ mod slow_clients;
 #[cfg(feature = "system-tests")]
 mod splice;
 #[cfg(feature = "system-tests")]
+mod state_dir;
 mod syscalls;
 #[cfg(feature = "system-tests")]
 mod systemd;

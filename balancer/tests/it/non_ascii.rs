@@ -29,6 +29,7 @@ async fn targets_are_percent_encoded_and_routed_like_their_encoded_form() {
 #[tokio::test(flavor = "multi_thread")]
 async fn header_values_pass_unchanged_and_hide_nothing() {
     let settings = "strategy: sticky_sessions
+trustedProxies: [127.0.0.1]
 routes: [{ service: '*', match: { headers: { user-agent: { regex: '.*Mobile.*' } } } }]";
     let (_registry, _backend, lb) = scripted::system(settings, async |mut connection| {
         while let Some(head) = connection.request().await {
@@ -58,9 +59,12 @@ routes: [{ service: '*', match: { headers: { user-agent: { regex: '.*Mobile.*' }
     {
         // The backend decodes the head as Latin-1.
         let seen = String::from_utf8_lossy(&body);
-        for part in
-            ["Télé Mobile", "name=René; SESSIONID=abc", "é, 192.0.2.1, 127.0.0.1", "x-request-id: Ã©-1"]
-        {
+        for part in [
+            "Télé Mobile",
+            "name=René; SESSIONID=abc",
+            "x-forwarded-for: 192.0.2.1, 127.0.0.1",
+            "x-request-id: Ã©-1",
+        ] {
             assert!(seen.contains(part), "{part} is missing from {seen}");
         }
         assert_eq!(headers["x-name"].as_bytes(), b"Ren\xe9");

@@ -76,7 +76,7 @@ async fn startup_fails_if_the_port_is_in_use() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn metrics_are_served_on_both_ports_and_removed_with_their_backend() {
-    let (registry, mut backends, lb) = system(2, &[]).await;
+    let (registry, mut backends, lb) = system(2, &["--strategy", "round_robin"]).await;
     for i in 0..4 {
         client::get(lb.http, &format!("/some/path/{i}")).await.unwrap();
     }
@@ -216,7 +216,7 @@ async fn drain_ends_after_the_grace_period_or_a_second_signal() {
         );
         let mut lb = Balancer::spawn(&[], &config).await;
         lb.wait_for_rotation(&["b0"]).await;
-        let endless = tokio::spawn(client::get(lb.http, "/sse"));
+        let endless = tokio::spawn(client::get(lb.http, "/held"));
         eventually("the request is in flight", async || lb.endpoint("b0", "in_flight").await == 1).await;
         let since = Instant::now();
         for _ in 0..signals {

@@ -25,7 +25,7 @@ async fn forwarded_headers_are_added_and_hop_by_hop_headers_removed() {
     let got =
         ["host", "x-forwarded-for", "x-forwarded-proto", "x-forwarded-host", "connection", "x-private", "te"]
             .map(|name| answer.echoed(name));
-    assert_eq!(got, ["shop.example:81", "203.0.113.7, 127.0.0.1", "http", "shop.example:81", "", "", ""]);
+    assert_eq!(got, ["shop.example:81", "127.0.0.1", "http", "shop.example:81", "", "", ""]);
     assert_eq!(answer.echoed("x-request-id").len(), 36);
     assert_eq!(
         answer.header("x-secret"),

@@ -84,6 +84,10 @@ impl Registry {
         self.catalog.put_json(instance(id, url, fields), false);
     }
 
+    pub fn expire(&self, id: &str) {
+        self.catalog.expire(id);
+    }
+
     pub fn deregister(&self, id: &str) {
         self.catalog.delete(id);
     }

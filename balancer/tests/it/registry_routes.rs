@@ -15,7 +15,7 @@ pub struct System {
     pub registry: Registry,
     pub lb: Balancer,
     pub backends: Vec<Backend>,
-    config: String,
+    pub config: String,
     keys: AtomicUsize,
 }
 
@@ -117,16 +117,6 @@ async fn route_is_served_once_acknowledged_and_outlives_its_instances() {
     assert_eq!(s.get("shop.test/a").await, "503");
     s.delete(&key).await;
     assert_eq!(s.get("shop.test/a").await, "web-1 /a");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn stored_routes_are_ignored_unless_the_file_asks_for_them() {
-    let mut s = System::start("").await;
-    s.registry.tables().put("routes", "web\t1", json!({"respond": {"status": 410}}).to_string());
-    s.add("web-1", json!({"tags": ["urlprefix-/ redirect=301,http://a.test"]})).await;
-    assert_eq!(s.get("shop.test/").await, "web-1 /");
-    let report = s.registry.tables().report();
-    assert!(report.features.contains(&"routes".to_owned()) && !report.revisions.contains_key("routes"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

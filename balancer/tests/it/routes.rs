@@ -47,6 +47,7 @@ async fn served_by(lb: &Balancer, method: Method, target: &str, headers: &[(&str
 #[tokio::test(flavor = "multi_thread")]
 async fn routes_match_on_host_path_method_headers_and_query() {
     let routes = r#"
+strategy: round_robin
 routes:
   - name: shop
     match: { host: ["shop.example", "*.shop.example"] }

@@ -40,6 +40,8 @@ impl Balancer {
         let process = Command::new(EXE)
             .args(["balancer", "--host", &http.ip().to_string(), "--port", &http.port().to_string()])
             .args(["--admin", &admin.to_string(), "--registry", registry])
+            .env_remove("HOME")
+            .env_remove("XDG_STATE_HOME")
             .stdin(Stdio::null())
             .spawn()
             .expect("the binary starts");

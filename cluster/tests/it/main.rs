@@ -23,6 +23,8 @@ mod acme;
 #[cfg(feature = "system-tests")]
 mod balancer_upgrade;
 #[cfg(feature = "system-tests")]
+mod bare_balancer;
+#[cfg(feature = "system-tests")]
 mod blocked;
 #[cfg(feature = "system-tests")]
 mod deploys;

@@ -26,7 +26,8 @@ use crate::{Client, Error, Instance, Participant};
 /// It follows the instances' statuses, weights and traffic shares, and makes health checks. A deploy's new version gets
 /// calls once it is recorded, and a version on standby gets none. While the registry is down, the last known instances
 /// stay in use. So do healthy instances whose leases have expired, for up to an hour, while they outnumber the healthy
-/// registered ones. They lose their tags, because a former primary still passes its health check.
+/// registered ones. One that expires alone must be a supervisor's copy on an automatic port. They lose their tags, because
+/// a former primary still passes its health check.
 ///
 /// It does not repeat failed calls.
 #[derive(Clone, Debug)]

@@ -112,6 +112,10 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    pub(crate) fn id(&self) -> &str {
+        &self.id
+    }
+
     fn add_replaced(&mut self, id: &str) {
         if !self.replaced.iter().any(|known| known == id) {
             self.replaced.push(id.to_owned());

@@ -117,11 +117,12 @@ impl Watch {
         self.access_error.clone()
     }
 
-    /// Starts watching `service`, or all services if it is empty.
+    /// Starts watching `service`, or all services if it is empty. `kind` is the value of the header that names the watcher.
     pub(crate) fn begin(
         dispatcher: Arc<Dispatcher>,
         service: &str,
         participant: Option<Arc<participant::Shared>>,
+        kind: &'static str,
     ) -> Watch {
         dispatcher.start_member_refresh();
         let (updates, incoming) = mpsc::channel(UPDATE_BUFFER_SIZE);
@@ -144,6 +145,7 @@ impl Watch {
             latency: Arc::default(),
             node: None,
             participant,
+            kind,
             access_error: watch::Sender::new(None),
             access_failures: AccessFailures::default(),
         };
@@ -172,7 +174,22 @@ impl Participant {
     ///
     /// The watch starts after the join, or after 1.5 s if the registry cannot record the join yet.
     pub fn watch(&self) -> Watch {
-        Watch::begin(Arc::clone(&self.dispatcher), &self.shared.join.service, Some(Arc::clone(&self.shared)))
+        self.watch_as(flux_records::internal::PARTICIPANT)
+    }
+
+    /// Like [`Participant::watch`], with a mark on the instances of each service that has had a stored route.
+    #[doc(hidden)]
+    pub fn watch_with_route_marks(&self) -> Watch {
+        self.watch_as(flux_records::internal::DEFAULT_POOL_PARTICIPANT)
+    }
+
+    fn watch_as(&self, kind: &'static str) -> Watch {
+        Watch::begin(
+            Arc::clone(&self.dispatcher),
+            &self.shared.join.service,
+            Some(Arc::clone(&self.shared)),
+            kind,
+        )
     }
 }
 
@@ -192,6 +209,8 @@ struct WatchTask {
     node: Option<Node>,
     /// The participant that acknowledges the updates.
     participant: Option<Arc<participant::Shared>>,
+    /// See [`Watcher::kind`].
+    kind: &'static str,
     /// The token of the current or most recent stream.
     bearer: Bearer,
     access_error: watch::Sender<Option<Error>>,
@@ -442,8 +461,7 @@ impl WatchTask {
     }
 
     fn watcher(&self) -> Watcher {
-        let kind = if self.participant.is_some() { flux_records::internal::PARTICIPANT } else { "client" };
-        Watcher { kind, history: self.cursor.history().to_owned() }
+        Watcher { kind: self.kind, history: self.cursor.history().to_owned() }
     }
 
     fn service_label(&self) -> &str {

@@ -169,6 +169,9 @@ fn options(dir: &Path) -> Options {
         backends: BACKENDS,
         service: SERVICE.into(),
         dir: Some(dir.join(CLUSTER)),
+        // The checker expects a pool to equal its revision, and only broken connections to repeat a request.
+        strategy: Some("round_robin".into()),
+        balancer_args: vec!["--keep-expired".into(), "0s".into()],
         backend_args: vec!["--received".into(), RECEIVED_FILE.into()],
         ready_within: READY_WITHIN,
         exe: Some(cluster::internal::executable::path()),

@@ -33,6 +33,9 @@ pub use self::lost::LostBalancers;
 pub use self::notice::{EncodedNotice, ExpiredInstance, Notice, Topic};
 pub use self::pause::{Pause, PauseOwner};
 pub use self::placement::{Digests, Placement, PlacementRow, host_of_url};
-pub use self::release::{CHECKING_KEY, FOLLOWER_KEY, GENERATION_KEY, PinnedImage, ReleaseId, SUPERVISOR_KEY};
+pub use self::release::{
+    CHECKING_KEY, FOLLOWER_KEY, GENERATION_KEY, ON_AUTOMATIC_PORT, ON_FIXED_PORT, PinnedImage, ReleaseId,
+    SUPERVISOR_KEY,
+};
 pub use self::table::{KEY_SEPARATOR, Limits, Table, UnknownTable};
 pub use self::version::{VERSION_BYTES_MAX, check_version};

@@ -57,5 +57,11 @@ impl PinnedImage {
 /// The metadata key that marks the instances of `registryctl run`.
 pub const SUPERVISOR_KEY: &str = "flux-supervisor";
 
+/// The value of [`SUPERVISOR_KEY`] for a copy on an automatic port. Releases up to 0.1.6 give it to every copy.
+pub const ON_AUTOMATIC_PORT: &str = "run";
+
+/// The value of [`SUPERVISOR_KEY`] for a copy whose port or URL the user has chosen.
+pub const ON_FIXED_PORT: &str = "run-on-fixed-port";
+
 /// The metadata key under which an instance has the id of the supervisor that follows deploys for it.
 pub const FOLLOWER_KEY: &str = "flux-follower";

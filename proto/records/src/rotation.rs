@@ -1,7 +1,9 @@
 //! The rules by which the balancer, the SDK and the leader decide which instances get requests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
+
+use crate::release::{ON_AUTOMATIC_PORT, SUPERVISOR_KEY};
 
 #[cfg(test)]
 mod tests;
@@ -20,6 +22,9 @@ pub const HEALTH_PATH: &str = "/health";
 
 /// Leases that expire within this time count as having expired together. Their last heartbeats were up to a TTL apart.
 pub const TOGETHER: Duration = Duration::from_secs(60);
+
+/// How long expired instances are kept, unless a balancer's `keepExpired` says otherwise.
+pub const KEEP_EXPIRED: Duration = Duration::from_hours(1);
 
 /// Percentages by version.
 pub type Shares = BTreeMap<String, u32>;
@@ -70,6 +75,29 @@ pub fn has_share(shares: &Shares, version: &str) -> bool {
 /// then answer at its address, so it is never kept.
 pub fn may_have_crashed(down_at: Option<Instant>, ttl: Duration, now: Instant) -> bool {
     down_at.is_some_and(|at| now < at + ttl)
+}
+
+/// Whether the instance with this `metadata` is a supervisor's copy on an automatic port. No other program is configured
+/// to listen there, so it may be kept even if it expires alone.
+pub fn has_automatic_port(metadata: &BTreeMap<String, String>) -> bool {
+    metadata.get(SUPERVISOR_KEY).is_some_and(|value| value == ON_AUTOMATIC_PORT)
+}
+
+/// Returns the URLs that have expired within [`TOGETHER`] of another one. `expiries` has the URL and the time for each
+/// expired instance of a service that still seemed alive.
+///
+/// Any other instance looks as if it had crashed, and a program that has taken its port between two health checks would get
+/// its requests. It is kept only if it [has an automatic port](has_automatic_port).
+pub fn expired_together<'a>(expiries: impl IntoIterator<Item = (&'a str, Instant)>) -> BTreeSet<&'a str> {
+    let mut expiries = Vec::from_iter(expiries);
+    expiries.sort_by_key(|(_, at)| *at);
+    // One process may have several records, whose URLs then differ at most in their paths.
+    let is_same_process = |url: &str, other: &str| url.split('/').take(3).eq(other.split('/').take(3));
+    let pairs = expiries.iter().zip(expiries.iter().skip(1));
+    let together = pairs.filter(|((url, at), (next_url, next_at))| {
+        !is_same_process(url, next_url) && *next_at < *at + TOGETHER
+    });
+    together.flat_map(|((url, _), (next_url, _))| [*url, *next_url]).collect()
 }
 
 /// Whether the expired instances of a service get requests, which they do while they outnumber the healthy registered

@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub use crate::types::routes::{Route, RoutesChange};
 use crate::{
     Catalog, NAME_BYTES_MAX, Refusal, ServiceName, TokenHash,
-    tables::{Row, RowWrite, Table, Written},
+    tables::{Row, RowWrite, Rows, Table, Written},
 };
 
 /// Starts the keys in [`Table::Claims`] that record removed routes.
@@ -59,6 +59,24 @@ pub struct Held<'a> {
     matches: Vec<&'a str>,
 }
 
+/// The services that have a stored route, or whose removal of one is remembered.
+pub struct RoutedServices {
+    claims: Rows,
+    /// The services among the remembered deletions of [`Table::Routes`]. Earlier releases and restores leave only those.
+    deleted: BTreeSet<String>,
+    /// The revision of [`Table::Routes`] up to which `deleted` is complete.
+    revision: u64,
+}
+
+impl RoutedServices {
+    /// Returns whether `service` has or had a stored route.
+    pub fn contains(&self, service: &ServiceName) -> bool {
+        self.claims.get(&format!("s\t{service}")).is_some()
+            || self.claims.with_prefix(&removed_key(service, "")).next().is_some()
+            || self.deleted.contains(service.as_str())
+    }
+}
+
 /// One service's claim on a host or wildcard.
 struct Claim<'a> {
     service: &'a str,
@@ -81,6 +99,17 @@ impl Catalog {
     /// Returns a number that changes with the routes of `service`, and is 0 while it has none.
     pub fn routes_version(&self, service: &ServiceName) -> u64 {
         self.table(Table::Claims).get(&format!("s\t{service}")).map_or(0, |row| row.mod_rev)
+    }
+
+    /// Returns the services that have or had a route. With an `earlier` result, it reads only the changes since.
+    pub fn routed_services(&self, earlier: Option<RoutedServices>) -> RoutedServices {
+        let routes = self.table(Table::Routes);
+        let earlier = earlier.filter(|earlier| earlier.deleted.len() <= REMOVED_MAX);
+        let (mut deleted, seen) =
+            earlier.map(|earlier| (earlier.deleted, earlier.revision)).unwrap_or_default();
+        let keys = routes.deleted_after(seen).map(|(_, key)| key);
+        deleted.extend(keys.filter_map(|key| Table::Routes.service_of(key)).map(str::to_owned));
+        RoutedServices { claims: self.table(Table::Claims).clone(), deleted, revision: routes.revision() }
     }
 
     /// Returns what the route with this key in [`Table::Routes`] claims.

@@ -61,8 +61,8 @@ routes:
             orders: GET POST shop.example.com/ *.shop.example.com/ /orders x-any x-beta=1 ?debug~[0-9]+ -> orders v1 (90) + orders v2 (10), least_request, 0.5 % copied to orders v3, 100 requests in 1s per x-api-key
             /old: =/old ~/o[0-9]+ -> redirect 301
             /up: /up -> respond 204
-            /: everything -> all services, round_robin
-            dead: /up -> web, round_robin
+            /: everything -> all services, adaptive
+            dead: /up -> web, adaptive
             warning: route "dead" is unreachable: "/up" matches all of its requests"#]],
     );
 }
@@ -289,7 +289,7 @@ fn invalid_routes_are_rejected_with_position() {
     );
     refused_route(
         "service: a\nhashOn: clientIp",
-        expect!["c.yaml:4:13: hashOn requires the consistent_hash strategy, but this route uses round_robin"],
+        expect!["c.yaml:4:13: hashOn requires the consistent_hash strategy, but this route uses adaptive"],
     );
     refused_route(
         "service: a\nhashBalanceFactor: 80",
@@ -298,7 +298,7 @@ fn invalid_routes_are_rejected_with_position() {
     refused_route(
         "service: a\nhashBalanceFactor: 125",
         expect![
-            "c.yaml:4:24: hashBalanceFactor requires consistent_hash or sticky_sessions, but this route uses round_robin"
+            "c.yaml:4:24: hashBalanceFactor requires consistent_hash or sticky_sessions, but this route uses adaptive"
         ],
     );
     refused_route("respond: { status: 99 }", expect!["c.yaml:3:24: status must be from 200 to 599, not 99"]);

@@ -8,6 +8,7 @@ use flux_records::Notice;
 use flux_routes::tags::Format;
 
 use crate::control::internal::InternalServices;
+use crate::control::route_history::RouteHistory;
 use crate::route::{Action, RouteChanges, Routes, Source};
 use crate::table::Table;
 
@@ -102,6 +103,17 @@ impl Merged {
                     self.changes.get_or_insert_default(),
                 );
             }
+        }
+    }
+
+    /// Takes `services` out of the default pool or lets them return, as `history` says.
+    pub fn set_routed(&mut self, services: impl IntoIterator<Item = Arc<str>>, history: &RouteHistory) {
+        if !self.routes.has_default_pool() {
+            return;
+        }
+        for service in services {
+            let (is_routed, (routes, changes)) = (history.services().contains_key(&*service), self.change());
+            routes.set_routed(service, is_routed, changes);
         }
     }
 

@@ -49,13 +49,22 @@ impl Row {
     }
 }
 
-fn service_of(key: &str) -> &str {
+pub fn service_of(key: &str) -> &str {
     key.split('\t').next().unwrap_or_default()
 }
 
 impl Stored {
     pub fn rows(&self) -> &RouteRows {
         &self.json
+    }
+
+    /// Whether the route `key` has a policy or address lists, or may have one that cannot be read.
+    pub fn is_protected(&self, key: &str) -> bool {
+        let has_policy =
+            |spec: &Arc<Spec>| !(spec.policies.is_empty() && spec.allow.is_empty() && spec.deny.is_empty());
+        self.rows
+            .get(key)
+            .is_some_and(|row| row.invalid.is_some() || row.spec.as_ref().is_some_and(has_policy))
     }
 
     pub fn put(&mut self, key: &str, json: &str, merged: &mut Merged) {

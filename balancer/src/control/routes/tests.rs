@@ -149,7 +149,7 @@ async fn routes_are_held_for_a_while_if_the_registry_loses_its_data() {
 #[tokio::test]
 async fn latest_routes_are_saved_at_shutdown() {
     let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(dir.path(), "lb").unwrap();
+    let store = Store::open(dir.path(), "lb");
     let mut control = start(&[], Some(store.clone()));
     for (revision, host) in [(1, "a"), (2, "b")] {
         rows(&mut control, revision, false, [row("web", host, "")]);

@@ -24,6 +24,8 @@ pub(super) enum Evidence {
     Event,
     /// A new catalog lacks it, so it may also have been deregistered.
     Absence,
+    /// The new catalog is empty, so the registry may have lost its data.
+    EmptyCatalog,
 }
 
 /// An instance that has recently expired and left the pools. It returns if the others expire too, or stop.
@@ -56,6 +58,14 @@ impl Expired {
     /// Call it at a reset, which may hide a later registration or deregistration.
     pub(super) fn forget_dropped(&mut self) {
         self.dropped.clear();
+    }
+
+    fn dropped_by_service(&self) -> BTreeMap<&str, Vec<&Dropped>> {
+        let mut services = BTreeMap::<&str, Vec<&Dropped>>::new();
+        for dropped in self.dropped.values() {
+            services.entry(&dropped.record.service).or_default().push(dropped);
+        }
+        services
     }
 
     fn remember(&mut self, dropped: Dropped) {
@@ -131,44 +141,86 @@ impl State {
     pub(super) fn judge_expiries(&mut self, now: Instant) {
         if !self.expired.pending.is_empty() {
             self.recall_dropped(now);
+            self.reject_lone_expiries(now);
         }
         for (service, pending) in std::mem::take(&mut self.expired.pending) {
             let are_kept = rotation::keeps_expired(&self.members(&service), self.shares(&service));
             for (id, evidence) in pending {
-                // The same change may have registered it again.
-                let Some(member) = self.endpoints.get(&id).filter(|member| member.expired_at.is_some())
-                else {
+                // It may have been rejected, or the same change may have registered it again.
+                if self.endpoints.get(&id).is_none_or(|member| member.expired_at.is_none()) {
                     continue;
-                };
+                }
                 if are_kept {
                     self.serve_expired(&service, &id, now, now);
-                    continue;
+                } else {
+                    self.reject_expired(&id, evidence, now);
                 }
-                if evidence == Evidence::Event {
-                    self.expired.remember(Dropped::of(member, now));
-                }
-                self.remove(&id, now);
             }
         }
+    }
+
+    /// Rejects the endpoints that the last change has expired, and that look as if they had crashed.
+    fn reject_lone_expiries(&mut self, now: Instant) {
+        let (dropped, mut lone) = (self.expired.dropped_by_service(), Vec::new());
+        for (service, pending) in &self.expired.pending {
+            let together = self.expired_together(service, dropped.get(&**service).map_or(&[], Vec::as_slice));
+            let is_lone = |member: &EndpointState| {
+                member.expired_at.is_some()
+                    && !member.record.has_automatic_port
+                    && !together.contains(&*member.record.url)
+            };
+            lone.extend(
+                pending.iter().filter(|(id, _)| self.endpoints.get(id).is_some_and(is_lone)).cloned(),
+            );
+        }
+        lone.into_iter().for_each(|(id, evidence)| self.reject_expired(&id, evidence, now));
+    }
+
+    /// Treats the endpoint `id`, which has just expired, as it would be treated without `keepExpired`.
+    fn reject_expired(&mut self, id: &str, evidence: Evidence, now: Instant) {
+        let Some(member) = self.endpoints.get(id) else { return };
+        match evidence {
+            Evidence::Event => self.expired.remember(Dropped::of(member, now)),
+            Evidence::Absence => {}
+            Evidence::EmptyCatalog => {
+                self.endpoints.change(id, |member| member.expired_at = None);
+                return self.hold_stale(id, now);
+            }
+        }
+        self.remove(id, now);
+    }
+
+    /// Applies [`rotation::expired_together`] to the expired endpoints of `service` and to its `dropped` instances.
+    fn expired_together<'a>(&'a self, service: &str, dropped: &[&'a Dropped]) -> BTreeSet<&'a str> {
+        let whole = Selector::of(service);
+        let members = self.endpoints.matching(&whole);
+        let members = members.filter_map(|member| Some((&*member.record.url, member.expired_at?)));
+        rotation::expired_together(
+            members.chain(dropped.iter().map(|dropped| (&*dropped.record.url, dropped.at))),
+        )
     }
 
     /// Takes back the recently dropped instances of each service in which the expired ones are the majority by now.
     fn recall_dropped(&mut self, now: Instant) {
         self.expired.dropped.retain(|_, dropped| now < dropped.at + TOGETHER);
-        let (mut services, mut replaced) = (BTreeMap::new(), BTreeMap::new());
-        let mut candidates = Vec::new();
-        for Dropped { record, .. } in self.expired.dropped.values() {
-            if *replaced.entry((&record.service, &record.version)).or_insert_with(|| self.is_replaced(record))
-            {
-                continue;
+        let mut ids = BTreeSet::new();
+        for (service, dropped) in self.expired.dropped_by_service() {
+            let (together, mut replaced) = (self.expired_together(service, &dropped), BTreeMap::new());
+            let mut candidates = Vec::from_iter(dropped.iter().map(|dropped| &dropped.record));
+            candidates.retain(|record| {
+                (record.has_automatic_port || together.contains(&*record.url))
+                    && !*replaced.entry(&record.version).or_insert_with(|| self.is_replaced(record))
+            });
+            let mut members = self.members(service);
+            members.extend(candidates.iter().map(|record| Member {
+                version: &record.version,
+                is_expired: true,
+                is_healthy: true,
+            }));
+            if rotation::keeps_expired(&members, self.shares(service)) {
+                ids.extend(candidates.into_iter().map(|record| record.id.clone()));
             }
-            candidates.push(record);
-            let members = services.entry(&record.service).or_insert_with(|| self.members(&record.service));
-            members.push(Member { version: &record.version, is_expired: true, is_healthy: true });
         }
-        services.retain(|service, members| rotation::keeps_expired(members, self.shares(service)));
-        candidates.retain(|record| services.contains_key(&record.service));
-        let ids = BTreeSet::from_iter(candidates.into_iter().map(|record| record.id.clone()));
         let returning = self.expired.dropped.extract_if(.., |id, _| ids.contains(id));
         for (id, Dropped { at, record, .. }) in Vec::from_iter(returning) {
             let service = record.service.clone();

@@ -88,18 +88,22 @@ impl State {
         let listed: BTreeSet<&str> = records.iter().map(|r| r.id.as_str()).collect();
         let mut gone: Vec<Arc<str>> =
             self.endpoints.by_id().keys().filter(|id| !listed.contains(id.as_ref())).cloned().collect();
-        gone.retain(|id| !self.expire(id, Evidence::Absence, now));
+        let evidence = if records.is_empty() { Evidence::EmptyCatalog } else { Evidence::Absence };
+        gone.retain(|id| !self.expire(id, evidence, now));
         if records.is_empty() {
             self.epoch += 1;
-            let at = now + self.policy.hold;
-            for id in gone {
-                self.endpoints.change(&id, |member| member.expires_at = member.expires_at.or(Some(at)));
-                self.obstacles.touch(&id);
-            }
+            gone.iter().for_each(|id| self.hold_stale(id, now));
             return;
         }
         gone.iter().for_each(|id| self.remove(id, now));
         records.into_iter().for_each(|record| self.put(record, None, now));
+    }
+
+    /// Keeps `id`, which an empty catalog lacks, until it fails or the hold has passed.
+    pub(super) fn hold_stale(&mut self, id: &str, now: Instant) {
+        let at = now + self.policy.hold;
+        self.endpoints.change(id, |member| member.expires_at = member.expires_at.or(Some(at)));
+        self.obstacles.touch(id);
     }
 
     /// Adds or updates a record. `written_at` is `None` if it comes from a snapshot, and may therefore be of any age.

@@ -22,6 +22,7 @@ fn record() -> Record {
         incarnation: 9,
         is_consul_check: false,
         is_being_checked: false,
+        has_automatic_port: false,
         deadline: None,
         fallback_address: None,
         ttl_ms: None,
@@ -32,7 +33,7 @@ fn record() -> Record {
 #[test]
 fn saved_catalog_round_trips() {
     let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(&dir.path().join("deep"), "lb/1").unwrap();
+    let store = Store::open(dir.path(), "lb/1");
     assert_eq!(store.load().unwrap(), None);
     let saved =
         Saved::new(7, vec![record().into(), Record { protocol: Some(Protocol::Http1), ..record() }.into()]);
@@ -46,7 +47,7 @@ fn concurrent_saves_do_not_interfere() {
     let dir = tempfile::tempdir().unwrap();
     std::thread::scope(|scope| {
         for records in [1, 50] {
-            let store = Store::open(dir.path(), "lb").unwrap();
+            let store = Store::open(dir.path(), "lb");
             scope.spawn(move || {
                 for _ in 0..20 {
                     store.save(&Saved::new(7, vec![record().into(); records])).unwrap();
@@ -60,7 +61,7 @@ fn concurrent_saves_do_not_interfere() {
 #[test]
 fn corrupt_file_fails_and_other_version_is_ignored() {
     let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(dir.path(), "lb").unwrap();
+    let store = Store::open(dir.path(), "lb");
     std::fs::write(&store.path, b"{\"version\":1,").unwrap();
     assert!(store.load().is_err());
     let other = Saved { version: 2, ..Saved::new(7, vec![record().into()]) };
@@ -83,7 +84,7 @@ fn released_files_are_read_whole() {
 fn assert_read_whole(released: &str) {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("endpoints-balancer.json"), released).unwrap();
-    let loaded = Store::open(dir.path(), "balancer").unwrap().load().unwrap().expect("a known version");
+    let loaded = Store::open(dir.path(), "balancer").load().unwrap().expect("a known version");
     let expected: serde_json::Value = serde_json::from_str(released).unwrap();
     let lists = ["records", "internal_records"].iter().filter_map(|list| expected[list].as_array());
     let records: Vec<_> = lists.flatten().collect();
@@ -115,7 +116,7 @@ fn assert_read_whole(released: &str) {
 #[test]
 fn older_formats_are_readable() {
     let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(dir.path(), "lb").unwrap();
+    let store = Store::open(dir.path(), "lb");
     let record = |more: &str| {
         let all = r#""id":"a","service":"web","url":"http://a:1","health_path":"","weight":3,"intent":"serve","incarnation":9"#;
         format!("{{{all}{more}}}")
@@ -147,7 +148,7 @@ fn written_format_suits_older_balancers() {
         panic!("a reset must convert to a reset")
     };
     let dir = tempfile::tempdir().unwrap();
-    let store = Store::open(dir.path(), "lb").unwrap();
+    let store = Store::open(dir.path(), "lb");
     let records: Vec<_> = records.into_iter().map(Arc::new).collect();
     store.save(&Saved { saved_at_ms: 1, ..Saved::new(revision, records.clone()) }).unwrap();
     let written = std::fs::read_to_string(&store.path).unwrap();
@@ -166,7 +167,7 @@ fn new_and_existing_files_are_private() {
     let dir = tempfile::tempdir().unwrap();
     let old = File::create(state_file(dir.path(), "endpoints", "lb")).unwrap();
     old.set_permissions(Permissions::from_mode(0o644)).unwrap();
-    Store::open(dir.path(), "lb").unwrap().save_routes(b"{}").unwrap();
+    Store::open(dir.path(), "lb").save_routes(b"{}").unwrap();
     let files = std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().metadata().unwrap());
     assert_eq!(Vec::from_iter(files.map(|file| file.permissions().mode() & 0o777)), [0o600; 3]);
 }

@@ -303,7 +303,7 @@ const GET_METRICS: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\
 async fn slow_reader_is_not_disconnected() {
     let worker = worker(Table::default());
     let (mut client, stream) = tokio::io::duplex(1024);
-    let peer = Peer { address: "192.0.2.1".into(), scheme: "http", listener: Default::default() };
+    let peer = Peer { address: "127.0.0.1".into(), scheme: "http", listener: Default::default() };
     let reading = async {
         let (mut ticks, mut bytes, mut taken) = (interval(Duration::from_secs(5)), [0; 1024], 0);
         // This takes more than a minute.

@@ -167,7 +167,15 @@ impl Peer {
     /// Records a head, without the fields that every proxy changes.
     fn record_head(&mut self, mut lines: Vec<String>) {
         let is_grpc = lines.iter().any(|line| line == "content-type: application/grpc");
-        let own = ["host:", "date:", "x-forwarded-", "x-request-id:", "connection:", "transfer-encoding:"];
+        let own = [
+            "host:",
+            "date:",
+            "x-forwarded-",
+            "x-real-ip:",
+            "x-request-id:",
+            "connection:",
+            "transfer-encoding:",
+        ];
         lines.retain(|line| !own.iter().any(|name| line.starts_with(name)));
         // gRPC clients show a length as metadata. Every HTTP/2 backend is offered trailers.
         lines.retain(|line| is_grpc || line != "content-length: 0");

@@ -310,6 +310,10 @@ impl Proxy {
                 spec.unset_flag("--host");
                 spec.unset_flag("--port");
             }
+            if !matches!(setup, Setup::Alternatives) {
+                // The baselines use this strategy. `sick::cost` measures what the default adds.
+                spec.set_flag("--strategy", "round_robin");
+            }
             spec.set_flag("--workers", "2");
             spec.env.extend(other.map(servers::variable));
             Ok(())

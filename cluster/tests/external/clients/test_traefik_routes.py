@@ -91,6 +91,7 @@ def proxies(cluster: Cluster, instances: None, start: Callable[..., Process], wo
             "port": port,
             "admin": f"{LOOPBACK}:0",
             "serviceRegistryURL": node.rest,
+            "stateDir": str(work / "state"),
             "tagRoutes": {"formats": ["traefik"], "hosts": ["*"]},
         },
     }

@@ -29,6 +29,7 @@ name: {name}
 workers: 1
 admin: 127.0.0.1:{admin}
 serviceRegistryURL: {registry}
+stateDir: state
 accessLog: {name}.access
 compress: true
 listeners:

@@ -361,7 +361,7 @@ def h2load(url):
 def config(work, registry, plain, tls, admin):
     file = work / "balancer.yaml"
     file.write_text(json.dumps({
-        "serviceRegistryURL": registry, "admin": f"127.0.0.1:{admin}",
+        "serviceRegistryURL": registry, "admin": f"127.0.0.1:{admin}", "stateDir": str(work / "state"),
         # Whoever is ejected stays so until everybody has looked.
         "outlierDetection": {"baseEjection": "10m"},
         "listeners": [

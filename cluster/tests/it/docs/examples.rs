@@ -158,6 +158,7 @@ fn python_service_is_served_through_the_tls_route() {
         let log = fs::File::create(dir.join("balancer.log")).expect("the directory is writable");
         let _balancer = command(EXE)
             .args(["balancer", "--config", "config.yaml"])
+            .env("XDG_STATE_HOME", &dir)
             .stderr(log)
             .spawn()
             .expect("the binary runs");

@@ -48,6 +48,8 @@ struct Entry {
     expired_at: Option<Instant>,
     /// Whether it has expired, and gets no requests while another version serves.
     is_replaced: bool,
+    /// Whether it has expired, and gets no requests unless another instance [expires with it](crate::rotation::expired_together).
+    looks_crashed: bool,
 }
 
 /// The open requests of one instance.
@@ -66,6 +68,11 @@ pub(super) struct Check {
 }
 
 impl Entry {
+    /// Whether it has expired, and gets no requests even if the expired instances are the majority.
+    fn is_set_aside(&self) -> bool {
+        self.is_replaced || self.looks_crashed
+    }
+
     fn is_in_service(&self) -> bool {
         self.instance.status == Status::Up && !self.instance.url.is_empty()
     }
@@ -121,7 +128,13 @@ impl Pool {
         };
         let old = self.entries.remove(&instance.id).filter(is_same);
         let health = old.map_or_else(|| Health::new(now), |old| old.health);
-        let entry = Entry { instance: Arc::clone(instance), health, expired_at: None, is_replaced: false };
+        let entry = Entry {
+            instance: Arc::clone(instance),
+            health,
+            expired_at: None,
+            is_replaced: false,
+            looks_crashed: false,
+        };
         self.entries.insert(instance.id.clone(), entry);
         self.has_changed = true;
     }
@@ -137,7 +150,7 @@ impl Pool {
         }
         let keeps_expired = self.review_expired(now);
         let is_candidate = |entry: &&Entry| {
-            entry.is_in_service() && !entry.is_replaced && (keeps_expired || entry.expired_at.is_none())
+            entry.is_in_service() && !entry.is_set_aside() && (keeps_expired || entry.expired_at.is_none())
         };
         let candidates = self.entries.values().filter(is_candidate);
         self.choice =

@@ -24,6 +24,13 @@ pub struct Following {
     routes: String,
 }
 
+impl Following {
+    /// Returns the id of the cluster, once it is known.
+    pub fn cluster_id(&self) -> Option<&str> {
+        self.cluster.as_ref().map(Cluster::id)
+    }
+}
+
 /// These are not part of the stable API.
 #[doc(hidden)]
 impl Participant {

@@ -343,6 +343,7 @@ fn watch_task() -> (WatchTask, mpsc::Receiver<Update>) {
         last_heard: Instant::now(),
     };
     let watch_task = WatchTask {
+        kind: "client",
         dispatcher: Arc::new(dispatcher),
         service: String::new(),
         cursor: Cursor::default(),

@@ -28,3 +28,17 @@ fn expired_instances_are_kept_while_they_outnumber_the_healthy_ones_with_a_share
         assert_eq!(keeps_expired(&members(instances), &shares), is_kept, "{instances}, {with_share:?}");
     }
 }
+
+#[test]
+fn records_of_one_process_do_not_expire_together() {
+    let start = Instant::now();
+    let together = |expiries: &[(&'static str, u64)]| {
+        let expiries = expiries.iter().map(|(url, second)| (*url, start + Duration::from_secs(*second)));
+        Vec::from_iter(expired_together(expiries)).join(" ")
+    };
+    assert_eq!(together(&[("http://a:1", 0), ("http://a:1/v2", 0)]), "");
+    assert_eq!(
+        together(&[("http://c:1", 200), ("http://a:2", 59), ("http://a:1", 0)]),
+        "http://a:1 http://a:2"
+    );
+}

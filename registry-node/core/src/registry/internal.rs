@@ -1,11 +1,13 @@
-//! Keeps internal services away from the public listeners of balancers, old and new.
+//! Keeps internal services away from the public listeners of balancers, old and new, and routed services away from
+//! their default pools.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use flux_records::internal::{FEATURE, MARK_HISTORY_KEY, MARK_KEY, Mark};
+use flux_records::internal::{FEATURE, MARK_HISTORY_KEY, MARK_KEY, Mark, ROUTED_KEY};
 use registry_catalog::{
     Catalog, Event, EventKind, Record, ServiceName,
     lineage::{Lineage, Relation},
+    routes::RoutedServices,
 };
 use registry_deploys::barriers::State;
 use tokio::time::{Instant, sleep};
@@ -24,7 +26,10 @@ const REPORTS_POLL: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience {
     /// Their instances have a [`Mark`].
-    Balancer,
+    Balancer {
+        /// The instances of the services that have had a stored route are marked too.
+        has_default_pool: bool,
+    },
     /// The watcher may be a balancer that would serve them to the public, so they are omitted.
     OlderSdk {
         /// A stream starts with a reset, which removes the instances that the watcher got earlier.
@@ -39,18 +44,29 @@ pub(super) struct InternalFilter {
     /// The settings that `services` reflects.
     mark: Mark,
     lineage: Lineage,
+    /// Present for a balancer with a default pool.
+    routed: Option<RoutedServices>,
 }
 
 impl InternalFilter {
     pub(super) fn new(audience: Audience, cluster_id: String) -> InternalFilter {
         let mark = Mark { cluster_id, revision: 0 };
-        InternalFilter { audience, services: BTreeSet::new(), mark, lineage: Lineage::default() }
+        InternalFilter {
+            audience,
+            services: BTreeSet::new(),
+            mark,
+            lineage: Lineage::default(),
+            routed: None,
+        }
     }
 
     /// Reads the settings, and returns whether the internal services have changed. Call it after taking an update, so
     /// that the settings are at least as new.
     pub(super) fn refresh(&mut self, catalog: &Catalog) -> bool {
         self.lineage = catalog.lineage().clone();
+        if self.audience == (Audience::Balancer { has_default_pool: true }) {
+            self.routed = Some(catalog.routed_services(self.routed.take()));
+        }
         let settings = catalog.settings();
         if std::mem::replace(&mut self.mark.revision, settings.revision()) == settings.revision() {
             return false;
@@ -81,13 +97,24 @@ impl InternalFilter {
         }
     }
 
-    /// A mark of another cluster means that the setting was lost with that cluster's data.
     fn concerns(&self, record: &Record) -> bool {
+        self.is_internal(record) || self.is_routed(record)
+    }
+
+    fn is_for_balancer(&self) -> bool {
+        matches!(self.audience, Audience::Balancer { .. })
+    }
+
+    fn is_routed(&self, record: &Record) -> bool {
+        self.routed.as_ref().is_some_and(|routed| routed.contains(record.service()))
+    }
+
+    /// A mark of another cluster means that the setting was lost with that cluster's data.
+    fn is_internal(&self, record: &Record) -> bool {
         let own_mark = || record.spec.metadata.get(MARK_KEY).and_then(Mark::parse);
         self.services.contains(record.service())
             || self.has_lost_mark(record)
-            || self.audience != Audience::Balancer
-                && own_mark().is_some_and(|mark| !mark.is_reached_by(&self.mark))
+            || !self.is_for_balancer() && own_mark().is_some_and(|mark| !mark.is_reached_by(&self.mark))
     }
 
     /// Returns whether the record's own mark may be from a history that a rollback has lost. Later settings would otherwise
@@ -121,14 +148,18 @@ impl InternalFilter {
         if !self.concerns(record) {
             return Some(record.clone());
         }
-        (self.audience == Audience::Balancer).then(|| {
-            let mark = match self.services.contains(record.service()) {
+        self.is_for_balancer().then(|| {
+            let mark = self.is_internal(record).then(|| match self.services.contains(record.service()) {
                 true => self.mark.to_string(),
                 false => Mark::lost(&self.mark.cluster_id).to_string(),
-            };
+            });
+            let routed = self.is_routed(record).then_some((ROUTED_KEY, self.mark.cluster_id.as_str()));
+            let marks =
+                Vec::from_iter(mark.as_deref().map(|mark| (MARK_KEY, mark)).into_iter().chain(routed));
+            let others =
+                record.spec.metadata.iter().filter(|(key, _)| marks.iter().all(|(own, _)| own != key));
             let mut marked = Record::clone(record);
-            let others = record.spec.metadata.iter().filter(|(key, _)| *key != MARK_KEY);
-            Arc::make_mut(&mut marked.spec).metadata = others.chain([(MARK_KEY, mark.as_str())]).collect();
+            Arc::make_mut(&mut marked.spec).metadata = others.chain(marks.iter().copied()).collect();
             Arc::new(marked)
         })
     }

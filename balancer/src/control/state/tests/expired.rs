@@ -74,6 +74,29 @@ fn instances_are_kept_if_most_of_them_expire_together() {
 }
 
 #[test]
+fn instance_on_a_fixed_port_is_not_kept_if_it_expires_alone() {
+    for (ids, lines, expected) in [
+        ("a", "10 expire a", ""),
+        ("a", "10 reset b", "b"),
+        ("a b", "10 expire a, 20 gone b", ""),
+        ("a b", "10 fail b refused, 20 expire a b", ""),
+        ("a b", "10 expire a, 70000 expire b", ""),
+        ("a b c", "10 expire a b, 900000 expire c", "a* b*"),
+        ("a b", "10 expire a b", "a* b*"),
+        ("a b", "10 expire a, 9000 expire b, 900000 tick", "a* b*"),
+        ("a b", "10 expire a b, 300 gone b, 900000 tick", "a*"),
+        // An empty catalog has its own, short hold.
+        ("a", "10 reset, 20000 tick", "a"),
+        ("a", "10 reset, 31000 tick", ""),
+    ] {
+        let mut script = serving(ids);
+        ids.split(' ')
+            .for_each(|id| script.put_record(Record { has_automatic_port: false, ..record(id, None) }));
+        assert_eq!(script.pool_after(lines), expected, "{ids}: {lines}");
+    }
+}
+
+#[test]
 fn minority_does_not_return_to_a_drained_host() {
     let mut script = serving("a b c d");
     script.line("10 expire a b");

@@ -16,7 +16,7 @@ use crate::support::{TIMEOUT, eventually, with_cluster};
 
 /// Returns a cluster with one balancer, which has its internal listener at `internal`.
 fn site(name: &str, internal: SocketAddr) -> Options {
-    let balancer_args = ["--reconnect-after", "10s", "--internal", &internal.to_string()];
+    let balancer_args = ["--internal", &internal.to_string()];
     Options { balancer_args: balancer_args.map(str::to_owned).into(), ..one_node(name) }
 }
 

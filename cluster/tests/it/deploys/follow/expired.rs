@@ -1,6 +1,6 @@
 //! A supervisor that is frozen or denied sends no heartbeats, while its program keeps serving.
 
-use cluster::{Cluster, Kind, Options};
+use cluster::{Cluster, Kind};
 use hyper::Method;
 use nix::sys::signal::Signal;
 
@@ -11,12 +11,6 @@ use crate::{
 };
 
 const FLAGS: &str = "--version good1 --ttl 3s --no-capture";
-
-fn options(name: &str) -> Options {
-    let mut options = one_node(name);
-    options.balancer_args.extend(["--keep-expired".to_owned(), "1h".to_owned()]);
-    options
-}
 
 async fn responds(cluster: &Cluster, status: u16) {
     eventually(&format!("the site responds with {status}"), TIMEOUT, async || {
@@ -38,7 +32,7 @@ async fn ids(site: &Site<'_>) -> Vec<String> {
 
 #[test]
 fn expired_instances_serve_until_an_operator_ends_that() {
-    with_cluster(options("follow_expired"), async |cluster| {
+    with_cluster(one_node("follow_expired"), async |cluster| {
         let site = Site::start(cluster, 2, FLAGS).await;
         let (ids, traffic) = (ids(&site).await, Traffic::at_rate(cluster, 20));
         (0..2).for_each(|nth| site.signal(nth, Signal::SIGSTOP));
@@ -75,7 +69,7 @@ fn expired_instances_serve_until_an_operator_ends_that() {
 
 #[test]
 fn balancer_that_was_down_tells_an_expiry_from_a_deregistration() {
-    with_cluster(options("follow_expired_unseen"), async |cluster| {
+    with_cluster(one_node("follow_expired_unseen"), async |cluster| {
         let site = Site::start(cluster, 2, FLAGS).await;
         let before = ids(&site).await;
         cluster.stop("lb-1").await.expect("it is running");
@@ -126,7 +120,7 @@ fn restarted_copy_keeps_running_while_the_registry_denies_its_token() {
 
 #[test]
 fn restarted_copy_that_serves_under_the_old_record_is_drained_before_it_stops() {
-    with_cluster(options("follow_unregistered"), async |cluster| {
+    with_cluster(one_node("follow_unregistered"), async |cluster| {
         let site = Site::start(cluster, 1, "--version good1 --restart always").await;
         cluster.pause("node-1").await.expect("it is running");
         site.kill_last_program(0);
@@ -145,7 +139,7 @@ fn restarted_copy_that_serves_under_the_old_record_is_drained_before_it_stops() 
 
 #[test]
 fn restart_that_stops_first_keeps_its_copy_until_the_registry_confirms_the_drain() {
-    with_cluster(options("follow_unconfirmed"), async |cluster| {
+    with_cluster(one_node("follow_unconfirmed"), async |cluster| {
         let flags = "--version good1 --stop-first --deadline 3s";
         let mut site = Site { are_apart: true, ..Site::start(cluster, 0, flags).await };
         site.start_hosts(2).await;

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use cluster::{Cluster, Options};
+use cluster::Cluster;
 use flux::DeployPhase;
 
 use super::{Site, Traffic, one_node, result};
@@ -10,12 +10,6 @@ use crate::support::{TIMEOUT, eventually, with_cluster};
 
 const FLAGS: &str = "--version good1 --no-capture";
 const NODE: &str = "node-1";
-
-fn options(name: &str) -> Options {
-    let mut options = one_node(name);
-    options.balancer_args.extend(["--keep-expired".to_owned(), "1h".to_owned()]);
-    options
-}
 
 /// Replaces `to` with a copy of `from`. Both are below the node's directory.
 fn copy(cluster: &Cluster, from: &str, to: &str) {
@@ -45,7 +39,7 @@ async fn restore_without_failures(site: &Site<'_>) {
 
 #[test]
 fn return_to_before_a_deploy_fails_no_request() {
-    with_cluster(options("snapshot_before"), async |cluster| {
+    with_cluster(one_node("snapshot_before"), async |cluster| {
         let site = Site::start(cluster, 1, FLAGS).await;
         site.expect(0, "deploy web good1").await;
         take_snapshot(cluster).await;
@@ -57,7 +51,7 @@ fn return_to_before_a_deploy_fails_no_request() {
 /// The snapshot has the order to stop all other versions, but the deploy has already ended its pause.
 #[test]
 fn return_into_a_deploy_that_stops_first_fails_no_request() {
-    with_cluster(options("snapshot_stop_first"), async |cluster| {
+    with_cluster(one_node("snapshot_stop_first"), async |cluster| {
         let site = Site::start(cluster, 1, FLAGS).await;
         let deploy = site.command("deploy web slow2 --stop-first --hold 5s");
         site.reach("slow2", DeployPhase::Steps).await;
@@ -75,7 +69,7 @@ fn return_into_a_deploy_that_stops_first_fails_no_request() {
 
 #[test]
 fn return_that_puts_the_running_version_on_standby_fails_no_request() {
-    with_cluster(options("snapshot_standby"), async |cluster| {
+    with_cluster(one_node("snapshot_standby"), async |cluster| {
         let site = Site::start(cluster, 1, FLAGS).await;
         site.deploy(0, "slow2 --standby 1h").await;
         take_snapshot(cluster).await;
@@ -88,7 +82,7 @@ fn return_that_puts_the_running_version_on_standby_fails_no_request() {
 /// The snapshot has the record that the supervisor was draining, and the next copy has the same id.
 #[test]
 fn return_into_a_restart_does_not_drain_the_running_copy() {
-    with_cluster(options("snapshot_restart"), async |cluster| {
+    with_cluster(one_node("snapshot_restart"), async |cluster| {
         let site = Site::start(cluster, 1, &format!("{FLAGS} --stop-first --drain 3s")).await;
         let restart = site.command("restart web --hold 1s");
         site.logged(0, "drained: confirmed").await;

@@ -2,14 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use super::{Entry, Pool};
 use crate::discovery::health::Verdict;
-use crate::rotation::{self, Member, Shares, TOGETHER};
-
-/// How long an instance is kept. It is the `keepExpired` that `init` gives a balancer.
-const KEEP: Duration = Duration::from_hours(1);
+use crate::rotation::{self, KEEP_EXPIRED, Member, Shares, TOGETHER};
 
 impl Pool {
     /// Returns the ids of the expired instances, each with its `reg_rev`.
@@ -31,7 +28,10 @@ impl Pool {
         {
             return self.remove(id);
         }
-        entry.expired_at.get_or_insert(now);
+        if entry.expired_at.is_none() {
+            entry.expired_at = Some(now);
+            entry.looks_crashed = !rotation::has_automatic_port(&entry.instance.metadata);
+        }
         // A caller may select by a tag, and a former primary still passes its health check.
         Arc::make_mut(&mut entry.instance).tags.clear();
         self.has_changed = true;
@@ -42,6 +42,7 @@ impl Pool {
         if self.entries.values().all(|entry| entry.expired_at.is_none()) {
             return false;
         }
+        self.review_crashes();
         let (disqualified, replaced) = self.judge_expired(now);
         self.entries.retain(|id, entry| {
             entry.is_replaced = replaced.contains(id);
@@ -49,9 +50,21 @@ impl Pool {
         });
         let are_kept = rotation::keeps_expired(&self.members(), &self.versions.shares);
         // A minority waits, because the leases of the others may be about to expire too.
-        let limit = |entry: &Entry| if are_kept && !entry.is_replaced { KEEP } else { TOGETHER };
+        let limit = |entry: &Entry| if are_kept && !entry.is_set_aside() { KEEP_EXPIRED } else { TOGETHER };
         self.entries.retain(|_, entry| entry.expired_at.is_none_or(|at| now < at + limit(entry)));
         are_kept
+    }
+
+    /// Clears the suspicion of a crash from the instances that have expired together.
+    fn review_crashes(&mut self) {
+        let alive = self.entries.values().filter(|entry| entry.health.seems_alive);
+        let together = rotation::expired_together(
+            alive.filter_map(|entry| Some((&*entry.instance.url, entry.expired_at?))),
+        );
+        let together = BTreeSet::from_iter(together.into_iter().map(str::to_owned));
+        self.entries
+            .values_mut()
+            .for_each(|entry| entry.looks_crashed &= !together.contains(&entry.instance.url));
     }
 
     /// Returns the expired instances that must leave, and those that may return if the successors of their version stop.
@@ -83,7 +96,7 @@ impl Pool {
     }
 
     fn members(&self) -> Vec<Member<'_>> {
-        let members = self.entries.values().filter(|entry| !entry.is_replaced).map(|entry| Member {
+        let members = self.entries.values().filter(|entry| !entry.is_set_aside()).map(|entry| Member {
             version: &entry.instance.version,
             is_expired: entry.expired_at.is_some(),
             is_healthy: entry.is_in_service() && entry.health.verdict == Verdict::Up,

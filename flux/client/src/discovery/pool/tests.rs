@@ -1,3 +1,5 @@
+use flux_records::{ON_AUTOMATIC_PORT, ON_FIXED_PORT, SUPERVISOR_KEY};
+
 use super::*;
 use crate::{DeployPhase, DeployRouting, Event};
 
@@ -10,7 +12,11 @@ struct Script {
 }
 
 fn instance(id: &str) -> Instance {
-    Instance::new("pay", &id[..1], 80).id(id).version(&id[1..]).tag("primary")
+    Instance::new("pay", &id[..1], 80)
+        .id(id)
+        .version(&id[1..])
+        .tag("primary")
+        .meta(SUPERVISOR_KEY, ON_AUTOMATIC_PORT)
 }
 
 fn shares(old: u32) -> Shares {
@@ -42,6 +48,7 @@ impl Script {
         };
         match verb {
             "put" => event(EventKind::Put, instance(word)),
+            "fixed" => event(EventKind::Put, instance(word).meta(SUPERVISOR_KEY, ON_FIXED_PORT)),
             "portless" => event(EventKind::Put, instance(word).url("")),
             "heavy" => event(EventKind::Put, instance(word).weight(3 * crate::WEIGHT_DEFAULT)),
             "drain" => event(EventKind::Put, Instance { status: Status::Draining, ..instance(word) }),
@@ -131,6 +138,11 @@ fn expired_instances_are_callable_while_they_outnumber_the_registered_ones() {
             ("put a1, drain a1, expire a1", ""),
             ("put a1, expire a1, drain a2", ""),
             ("put a1, refuse b1, reset b1", "a1"),
+            ("fixed a1, expire a1", ""),
+            ("fixed a1 b1, expire a1, delete b1", ""),
+            ("fixed a1 b1, expire a1, wait 70000, expire b1", ""),
+            ("fixed a1 b1, expire a1, wait 9000, expire b1, wait 900000", "a1 b1"),
+            ("fixed a1 b1, expire a1 b1, delete b1, wait 900000", "a1"),
         ],
     );
     let mut script = Script::new(ServiceSettings::default());

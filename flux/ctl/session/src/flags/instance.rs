@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use flux_client::{Client, Instance, Status, WEIGHT_DEFAULT};
-use flux_records::SUPERVISOR_KEY;
 use flux_records::slot::METADATA_KEYS_MAX;
+use flux_records::{ON_AUTOMATIC_PORT, ON_FIXED_PORT, SUPERVISOR_KEY};
 use http::Uri;
 
 use crate::flags::health::HealthFlags;
@@ -31,9 +31,10 @@ impl Reason {
 }
 
 /// Adds [`SUPERVISOR_KEY`], if that leaves room for the key that the first health check may add.
-pub fn mark_supervised(instance: &mut Instance) {
+pub fn mark_supervised(instance: &mut Instance, has_fixed_port: bool) {
     if instance.metadata.len() + 1 < METADATA_KEYS_MAX {
-        instance.metadata.insert(SUPERVISOR_KEY.to_owned(), "run".to_owned());
+        let value = if has_fixed_port { ON_FIXED_PORT } else { ON_AUTOMATIC_PORT };
+        instance.metadata.insert(SUPERVISOR_KEY.to_owned(), value.to_owned());
     }
 }
 

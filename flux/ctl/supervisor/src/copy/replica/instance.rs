@@ -29,7 +29,7 @@ pub(super) async fn next_instance(
     let mut instance = launch.flags.record(Some(&host), port, TTL_DEFAULT)?;
     instance.version = version;
     instance.metadata.extend(launch.follower.clone().map(|id| (FOLLOWER_KEY.to_owned(), id)));
-    mark_supervised(&mut instance);
+    mark_supervised(&mut instance, !matches!(launch.flags.port(), Some(Port::Auto | Port::None)));
     if instance.health_path.is_empty() && health::is_http(&instance) {
         // The balancers must check the same path, whatever their own default.
         instance = instance.health_path("/health");
