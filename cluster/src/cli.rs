@@ -7,6 +7,7 @@ mod deploy;
 mod load;
 mod logs;
 mod manuals;
+mod site;
 mod table;
 mod up;
 mod welcome;

@@ -40,31 +40,48 @@ pub async fn get(url: &str, within: Duration) -> io::Result<Response> {
 
 /// Like [`get`], but sends the token of `access`, and accepts an `https` URL if it has a CA.
 pub async fn get_with(access: &Access, url: &str, within: Duration) -> io::Result<Response> {
-    send(access, Method::GET, url, usize::MAX, within).await
+    send(access, Method::GET, url, None, usize::MAX, within).await
 }
 
 /// Like [`get`], but stops reading once it has `enough` bytes of the body.
 pub async fn get_prefix(url: &str, enough: usize, within: Duration) -> io::Result<Response> {
-    send(&Access::default(), Method::GET, url, enough, within).await
+    send(&Access::default(), Method::GET, url, None, enough, within).await
 }
 
 /// Like [`get`], but sends a POST without a body.
 pub(crate) async fn post(url: &str, within: Duration) -> io::Result<Response> {
-    send(&Access::default(), Method::POST, url, usize::MAX, within).await
+    send_for_host(Method::POST, url, None, within).await
+}
+
+/// Sends a request without a body. It names `host`, or else the authority of `url`.
+pub(crate) async fn send_for_host(
+    method: Method,
+    url: &str,
+    host: Option<&str>,
+    within: Duration,
+) -> io::Result<Response> {
+    send(&Access::default(), method, url, host, usize::MAX, within).await
 }
 
 async fn send(
     access: &Access,
     method: Method,
     url: &str,
+    host: Option<&str>,
     enough: usize,
     within: Duration,
 ) -> io::Result<Response> {
-    let response = tokio::time::timeout(within, exchange(access, method, url, enough)).await;
+    let response = tokio::time::timeout(within, exchange(access, method, url, host, enough)).await;
     response.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }
 
-async fn exchange(access: &Access, method: Method, url: &str, enough: usize) -> io::Result<Response> {
+async fn exchange(
+    access: &Access,
+    method: Method,
+    url: &str,
+    host: Option<&str>,
+    enough: usize,
+) -> io::Result<Response> {
     let uri: Uri = url.parse().map_err(invalid)?;
     let authority = uri.authority().ok_or(io::ErrorKind::InvalidInput)?.clone();
     let stream = access.connector(HttpConnector::new()).call(uri.clone()).await?;
@@ -74,7 +91,7 @@ async fn exchange(access: &Access, method: Method, url: &str, enough: usize) -> 
         .request()
         .method(method)
         .uri(path)
-        .header(HOST, authority.as_str())
+        .header(HOST, host.unwrap_or(authority.as_str()))
         .body(Empty::<Bytes>::new())
         .map_err(invalid)?;
     let request_future = async {

@@ -24,18 +24,9 @@ pub(crate) struct Features {
     pub secure: bool,
     /// Consul's and Eureka's APIs, DNS and health checks on every node.
     pub adapters: bool,
-    /// Stored routes and an internal listener at every balancer.
-    pub routes: bool,
+    /// An internal listener at every balancer.
+    pub internal: bool,
 }
-
-/// The file that a balancer gets with [`Features::routes`], unless it has one.
-const BALANCER_CONFIG: &str = "\
-# Serves the routes that services store in the registry.
-registryRoutes: true
-routes:
-  # Sends all other requests to all instances.
-  - service: \"*\"
-";
 
 impl Cluster {
     /// Plans and starts a cluster. Returns once every balancer has checked every backend and has it in rotation. If the
@@ -139,15 +130,7 @@ fn own(options: &Options, given: Option<Vec<ProcessSpec>>, features: Features) -
                 (specs, is_secure)
             }
         };
-        for spec in specs.iter().filter(|spec| features.routes && matches!(spec.kind, Kind::Balancer { .. }))
-        {
-            let file = spec.dir.join("config.yaml");
-            if !file.exists() {
-                std::fs::create_dir_all(&spec.dir).map_err(at(&spec.dir))?;
-                std::fs::write(&file, BALANCER_CONFIG).map_err(at(&file))?;
-            }
-        }
-        if features.routes {
+        if features.internal {
             report_moved(
                 options,
                 &crate::internal_listeners::enable(&mut specs, options).map_err(plan::Error::from)?,

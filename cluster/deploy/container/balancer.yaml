@@ -9,7 +9,6 @@ adminTokenFile: /srv/balancer/admin.token
 
 listeners:
   - address: 0.0.0.0:8080
-trustedProxies: []
 
 routes:
   - name: hide-metrics

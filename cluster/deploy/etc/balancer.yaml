@@ -11,10 +11,9 @@ adminTokenFile: /etc/flux/balancer/admin.token
 # flux-balancer.socket has the same address.
 listeners:
   - address: 0.0.0.0:80
-trustedProxies: []
 
 routes:
-  # The admin port serves the metrics. They contain the addresses of instances.
+  # Hides the metrics of the services.
   - name: hide-metrics
     match: { path: /metrics }
     respond: { status: 404 }

@@ -10,11 +10,15 @@ use std::{
 use anyhow::{Context as _, Result, bail, ensure};
 use flux::{Barrier, Client, Code, DEADLINE_DEFAULT, Status};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
+use hyper::Method;
 use tokio::time::{MissedTickBehavior, interval};
 
-use super::load::{CALL_TIMEOUT, SharedStats, outcome, record};
+use super::{
+    load::{SharedStats, outcome, record},
+    site::Site,
+};
 use crate::{
-    Cluster, Kind, http,
+    Cluster, Kind,
     output::{note, print_line},
 };
 
@@ -52,20 +56,16 @@ pub(super) async fn deploy(cluster: &Cluster, is_broken: bool) -> Result<()> {
         !nodes.is_empty() && !balancers.is_empty() && !backends.is_empty(),
         "a deploy needs a running node, balancer and backend; see `status`, and start them with `start`"
     );
+    let registry = cluster.security().root()?.client(nodes).name("cluster deploy").build()?;
+    let sample = cluster.spec(&backends[0])?;
+    let site = &Site::of(&registry, sample.flag("--service").unwrap_or_default()).await.unwrap_or_default();
     // A balancer never retries a POST that it has sent, so no failure stays hidden. A trial needs GETs too.
     let request = |nth: u64| {
-        let url = format!("{}/echo", balancers[nth as usize % balancers.len()]);
+        let url = site.url(&balancers[nth as usize % balancers.len()], "/echo");
         let is_get = is_broken && (nth / balancers.len() as u64).is_multiple_of(2);
-        async move {
-            let response = if is_get {
-                http::get(&url, CALL_TIMEOUT).await
-            } else {
-                http::post(&url, CALL_TIMEOUT).await
-            };
-            outcome(&url, response)
-        }
+        let method = if is_get { Method::GET } else { Method::POST };
+        async move { outcome(&url, site.send(method, &url).await) }
     };
-    let registry = cluster.security().root()?.client(nodes).name("cluster deploy").build()?;
     let stats = SharedStats::default();
     let version = is_broken.then_some(broken::GOOD);
     let mut deploy =
@@ -92,7 +92,7 @@ pub(super) async fn deploy(cluster: &Cluster, is_broken: bool) -> Result<()> {
     print_line(&format!("{replaced}requests: {requests}, failed: {failed}"));
     if failed > 0 && deploy.registry.services().await.is_ok_and(|services| services.value.len() > 1) {
         note(
-            "the default route sends this load to every service, so deregister the instances that do not serve /echo",
+            "the default pool shares this load among the services without a route, so deregister the instances that do not serve /echo",
         );
     }
     ensure!(failed == 0, "requests failed during the deploy, the last with {}", deploy.last_error);

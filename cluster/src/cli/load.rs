@@ -9,8 +9,13 @@ use std::{
 
 use anyhow::{Result, ensure};
 use flux::{Instance, WriteOptions};
-use tokio::time::{Instant, interval};
+use hyper::Method;
+use tokio::{
+    sync::watch,
+    time::{Instant, interval, sleep},
+};
 
+use super::site::Site;
 use crate::{
     Cluster, Kind, http,
     load::{Failure, open_loop},
@@ -45,6 +50,8 @@ fn seconds(text: &str) -> Result<u64, String> {
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of requests, and of writes, in flight. Further calls count as failed.
 const IN_FLIGHT_MAX: usize = 1_000;
+/// Interval between reads of the sample service's routes.
+const ROUTES_INTERVAL: Duration = Duration::from_millis(250);
 /// Number of instances that are written repeatedly.
 const RECORDS: u64 = 16;
 
@@ -68,10 +75,22 @@ pub(super) async fn load(cluster: &Cluster, load: &Load) -> Result<()> {
     ensure!(!balancers.is_empty(), "this cluster has no balancer; start a cluster with `up --balancers 1`");
     let registry = cluster.client_builder()?.call_timeout(CALL_TIMEOUT).name("load").build()?;
 
+    let service = specs.iter().find_map(|spec| spec.flag("--service")).unwrap_or_default();
+    let site = watch::Sender::new(Site::of(&registry, service).await.unwrap_or_default());
+    let follow_routes = async {
+        loop {
+            sleep(ROUTES_INTERVAL).await;
+            if let Some(latest) = Site::of(&registry, service).await {
+                site.send_replace(latest);
+            }
+        }
+    };
+
     let [requests, writes] = [SharedStats::default(), SharedStats::default()];
     let request = |nth: u64| {
-        let url = format!("{}/", balancers[nth as usize % balancers.len()]);
-        async move { outcome(&url, http::get(&url, CALL_TIMEOUT).await) }
+        let site = site.borrow().clone();
+        let url = site.url(balancers[nth as usize % balancers.len()], "/");
+        async move { outcome(&url, site.send(Method::GET, &url).await) }
     };
     let write = |nth: u64| {
         let instance = Instance::new("load", "127.0.0.1", 1).id(format!("load-{}", nth % RECORDS));
@@ -87,6 +106,7 @@ pub(super) async fn load(cluster: &Cluster, load: &Load) -> Result<()> {
         () = generate(load.rate, &requests, request) => {}
         () = generate(load.writes, &writes, write) => {}
         () = print_stats(end, &requests, &writes) => {}
+        () = follow_routes => {}
         () = signals.recv() => {}
     }
     Ok(())

@@ -38,7 +38,8 @@ pub(super) async fn up(up: Up, dir: Option<PathBuf>) -> Result<()> {
     let options = options(&up, dir.clone());
     warn_about_unused_flags(&up, &options);
     let started = *STARTED.get_or_init(Instant::now);
-    let launch = launch(options.clone(), Features { secure: up.secure, adapters: up.adapters, routes: true });
+    let launch =
+        launch(options.clone(), Features { secure: up.secure, adapters: up.adapters, internal: true });
     let mut cluster = tokio::select! {
         // Dropping this future kills the processes that it started.
         launched = Box::pin(launch) => launched?,
@@ -114,9 +115,7 @@ fn options(up: &Up, dir: Option<PathBuf>) -> Options {
         balancers: up.balancers.unwrap_or(balancers),
         backends: up.backends.unwrap_or(backends),
         host: up.host.unwrap_or(host),
-        strategy: up.strategy.clone().or_else(|| stored.is_none().then(|| "adaptive".to_owned())),
-        // Only a new cluster takes these.
-        balancer_args: ["--keep-expired", "1h", "--reconnect-after", "10s"].map(str::to_owned).into(),
+        strategy: up.strategy.clone(),
         node_args: up.log_store.iter().flat_map(|store| ["--log-store".into(), store.clone()]).collect(),
         lifetime: if up.detach { Lifetime::Detached } else { Lifetime::Owned },
         dir,

@@ -85,7 +85,6 @@ fn one_host_grows_to_three_and_a_dead_host_is_replaced() {
         // Its token goes into the seed.
         a.install().await;
         assert!(a.read("etc/flux/services/web.env").contains("--port auto --follow"));
-        assert!(a.read("etc/flux/balancer.yaml").contains("\nreconnectAfter: 10s\n"));
         a.start_node();
         a.start_balancer();
         a.await_voters(1).await;

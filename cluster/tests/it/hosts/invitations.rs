@@ -256,7 +256,7 @@ policies:
         let user = |name: &str| format!("{name}:$2y$05${}\n", ".".repeat(53));
         write("ann", user("ann"));
         write("bob", user("bob"));
-        write("balancer.yaml", first.read("etc/flux/balancer.yaml").replace("trustedProxies: []", SETTINGS));
+        write("balancer.yaml", first.read("etc/flux/balancer.yaml") + SETTINGS);
         first.ctl(&format!("service set web --route {SITE} --policy office")).await.ok();
 
         let mut second = Machine::new("policies", "second");

@@ -13,7 +13,14 @@ fn invite_and_doctor_name_what_differs_from_a_new_balancer() {
         let (first, _) = Machine::first("differences", "").await;
         let written = first.read(CONFIG);
         assert!(!first.ctl("doctor").await.out.contains("hide-metrics"));
+        fs::write(
+            first.path(CONFIG),
+            format!("{written}strategy: adaptive\nqueue: {{ size: 100, timeout: 1s }}\n"),
+        )
+        .expect("the file is writable");
+        assert!(!first.ctl("invite --roles balancer").await.ok().err.contains("lacks them"));
         for (old, new, key) in [
+            ("registryRoutes:", "strategy: random\nregistryRoutes:", "strategy"),
             ("respond: { status: 404 }", "service: web\n    policy: office", "routes"),
             (
                 "listeners:",

@@ -24,7 +24,7 @@ use super::truth::{Condition, Listener, Order, Proxy, Service, Signals, Site};
 use super::{hangs, operator, rules};
 
 /// The settings of `registryctl init` that affect picks.
-const SETTINGS: &str = "registryRoutes: true\nstrategy: adaptive\nkeepExpired: 1h\n";
+const SETTINGS: &str = "registryRoutes: true\n";
 
 /// How long a request and a probe wait for a hung copy. The former and the slowest response fit into the deadline of a drain.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);

@@ -302,6 +302,7 @@ fn start_balancer(site: &Site<'_>, host: Host) -> anyhow::Result<()> {
     }
     // The sum of these two is shorter than an idle connection, which an upgrade must keep in spite of them.
     config += &format!("keepAliveTimeout: 1s\ndrainGrace: {}s\n", DRAIN_GRACE / SECOND);
+    config += &format!("reconnectAfter: {}s\n", RECONNECT_AFTER / SECOND);
     // A request at a copy that has become unreachable is repeated before its client gives up.
     config += "responseTimeout: 15s\n";
     config += "stickySecret: the-secret-of-the-site-test\n";
@@ -320,10 +321,8 @@ fn start_balancer(site: &Site<'_>, host: Host) -> anyhow::Result<()> {
                 line.replace(&site.address(Role::Node(host)).to_string(), &site.address(role).to_string())
             }
             "routes" => format!("{line}\n  - {any}\n  - {account}\n  - {mail}"),
-            // The executable's own `init` has chosen the key.
-            key @ ("reconnectAfter" | "streamDrainTimeout") => {
-                format!("{key}: {}s", RECONNECT_AFTER / SECOND)
-            }
+            // The `init` of the last release writes it.
+            "reconnectAfter" => continue,
             "serviceRegistryURL" if site.layout.is_plain => line.replace("https:", "http:"),
             "registryCaFile" if site.layout.is_plain => continue,
             _ => line.to_owned(),

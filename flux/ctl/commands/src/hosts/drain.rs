@@ -331,7 +331,7 @@ impl Wait<'_, '_> {
         Err(CliError::TimedOut {
             what: format!("{}: {outcome}", self.state),
             hint: "repeat the command to keep waiting; if visitors keep coming, take the host out of DNS, or let your \
-                   load balancer check /.well-known/flux/ready, which needs `readinessUrl: true` in balancer.yaml"
+                   load balancer check /.well-known/flux/ready"
                 .to_owned(),
         })
     }

@@ -123,7 +123,14 @@ impl Move<'_> {
     }
 
     fn balancer(&self, session: &Session<'_>, saved: &str) -> Result<String, CliError> {
-        let mut text = self.listeners(&self.paths(saved), |address| format!("\"{address}\""));
+        // Releases up to 0.1.4 wrote this key, whose successor is `reconnectAfter`.
+        let successor = if parse(saved)["reconnectAfter"].is_null() {
+            "\nreconnectAfter:"
+        } else {
+            "\n# streamDrainTimeout:"
+        };
+        let saved = saved.replace("\nstreamDrainTimeout:", successor);
+        let mut text = self.listeners(&self.paths(&saved), |address| format!("\"{address}\""));
         for (key, value) in
             [("name: ", self.record.name.clone()), (REGISTRY_KEY, self.layout.endpoints()?.join(","))]
         {

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
 
-use flux_config::yaml;
+use flux_config::{BALANCER_DEFAULTS, yaml};
 use flux_session::host::internal_listener::{NOT_LISTENING_REMEDY, is_listening, parse_url, url_in};
 use flux_session::host::layout::{BALANCER_CONFIG, CLIENT_ENV, Layout};
 use flux_supervisor::is_own;
@@ -50,8 +50,11 @@ pub(crate) fn left_behind(layout: &Layout) -> Vec<String> {
         .flatten()
         .map(|(key, _)| key.as_str())
         .collect();
-    let differs =
-        |key: &&str| !OWN_KEYS.contains(key) && !SHARED_KEYS.contains(key) && own[*key] != written[*key];
+    let defaults = parse(BALANCER_DEFAULTS);
+    let differs = |key: &&str| {
+        let is_default = defaults.get(*key) == Some(&own[*key]);
+        !OWN_KEYS.contains(key) && !SHARED_KEYS.contains(key) && !is_default && own[*key] != written[*key]
+    };
     let mut keys: Vec<String> = all.into_iter().filter(differs).map(str::to_owned).collect();
     if !own["acme"]["dnsHook"].is_null() {
         keys.push("the program of acme.dnsHook, which `join` needs".to_owned());

@@ -24,34 +24,14 @@ pub(crate) const JOIN_KEY: &str = "join: ";
 /// The drop-in that starts the socket unit of each internal listener.
 pub(crate) const INTERNAL_SOCKETS: &str = "etc/systemd/system/flux-balancer.service.d/20-internal.conf";
 
-/// The end of `balancer.yaml` for the role `internal`.
-const INTERNAL_SECTION: &str =
-    "strategy: adaptive\nqueue: { size: 100, timeout: 1s }\nreconnectAfter: 10s\nkeepExpired: 1h\n";
-
 const DOCS: &str = "/usr/share/doc/flux/docs/reference";
 
-/// The end of `balancer.yaml`.
+/// The end of a public balancer's `balancer.yaml`.
 pub(crate) const ROUTES_SECTION: &str = "
-# Avoids instances that are slow, fail or hang.
-strategy: adaptive
-
-# Requests wait here while a service is at its --max-requests.
-queue: { size: 100, timeout: 1s }
-
-# WebSockets, event streams of a GET and quiet TCP connections end this long after their instance starts to drain.
-# All other requests have their service's --deadline.
-reconnectAfter: 10s
-
-# If most of a service's leases expire together, its instances are served this long while they pass their health checks.
-keepExpired: 1h
-
-# /.well-known/flux/ready tells keepalived and outside load balancers whether to send visitors here.
-readinessUrl: true
-
 # Services bring their own routes.
 registryRoutes: true
 routes:
-  # The admin port serves the metrics. They contain the addresses of instances.
+  # No service can publish its metrics at this path.
   - name: hide-metrics
     match: { path: { exact: /metrics } }
     respond: { status: 404 }
@@ -195,7 +175,11 @@ impl Files<'_> {
             text.extend(["  - ", &internal_entry(address, None), "\n"]);
         }
         let proxies = cluster.shared.as_ref().and_then(|shared| shared.trusted_proxies.as_ref());
-        add(&mut text, "trustedProxies", &proxies.map_or_else(|| "[]".to_owned(), Value::to_string));
+        if let Some(proxies) =
+            proxies.filter(|proxies| proxies.as_array().is_none_or(|list| !list.is_empty()))
+        {
+            add(&mut text, "trustedProxies", &proxies.to_string());
+        }
         self.add_policies(&mut text, changes)?;
         if let Some(mut acme) = acme {
             replace_files(&mut acme, &mut |key, contents| {
@@ -215,7 +199,7 @@ impl Files<'_> {
                 );
             }
         }
-        text += if is_public { ROUTES_SECTION } else { INTERNAL_SECTION };
+        text.extend(is_public.then_some(ROUTES_SECTION));
         // Hooks, policies and the headers of routes may hold secrets, now or after an edit.
         changes.write(layout::BALANCER_CONFIG, &text, 0o600, user)?;
 

@@ -117,7 +117,9 @@ impl Shared {
         let text = layout.read(BALANCER_CONFIG)?.unwrap_or_default();
         let root = yaml::parse(&text).map_err(|problem| invalid(problem.message))?;
         let mut settings = root.as_ref().map_or(Value::Null, to_json);
-        let trusted_proxies = settings.get("trustedProxies").filter(|value| !value.is_null()).cloned();
+        // A restored host must lose the proxies that the cluster no longer trusts.
+        let trusted_proxies =
+            Some(settings.get("trustedProxies").cloned().unwrap_or(Value::Array(Vec::new())));
         let exposure = Some(Exposure::read(layout, &settings));
         let mut section =
             |key: &str| settings.get_mut(key).and_then(Value::as_object_mut).map(std::mem::take);

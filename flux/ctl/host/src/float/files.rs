@@ -138,9 +138,8 @@ pub(super) async fn set_balancer_keys(
     let mut text: String =
         old.split_inclusive('\n').filter(|line| !line.starts_with(ADDRESS_KEY.trim_end())).collect();
     if let Some(address) = address {
-        if parse(&text)["readinessUrl"] != true {
-            text = lines::with_line(&text, "readinessUrl: ", "true", false)
-                .unwrap_or_else(|| lines::with_balancer_key(&text, "readinessUrl: true"));
+        if parse(&text)["readinessUrl"] == false {
+            text = text.split_inclusive('\n').filter(|line| !line.starts_with("readinessUrl:")).collect();
         }
         text = lines::with_balancer_key(&text, &format!("{ADDRESS_KEY}\"{address}\""));
     }
