@@ -109,7 +109,7 @@ def replacements(service: str) -> list[str]:
 def volumes(host: Host) -> None:
     install = install_command("cache", 6379)
     output = host.run(f"{install} 2>&1")
-    assert "keeps its data in the volumes flux.cache.1.data" in output and "added --stop-first" in output, output
+    assert "keeps its data in the volumes flux.cache.1.data" in output, output
     # Another service that reads the volume must not block its owner.
     reader = "--port none --ready-after 1s --image localhost/redis:8.2 -- --volume flux.cache.1.data:/backup:ro --tmpfs /data"
     host.run(f"registryctl install reader {reader}")
@@ -133,7 +133,7 @@ def volumes(host: Host) -> None:
 
     named = install_command("named", 6380).replace("--volume /data", "--volume mine:/data")
     assert "give --overlap" in failure(host, named.replace(" -- ", " --copies 2 -- "))
-    assert "added --stop-first" in host.run(f"{named} 2>&1")
+    host.run(named)
     keeps_writes(host, 6380, *replacements("named"))
     host.run("registryctl uninstall named --delete-volumes")
     assert host.run("docker volume ls --quiet").split() == ["flux.cache.1.data", "mine"]
@@ -213,7 +213,9 @@ def upgrade(host: Host, packages: str) -> None:
     keeps_writes(host, 6379, upgrade_both, *replacements("cache"))
     assert published(host) == {PRIVATE, "10.0.0.77"}
     assert f"FLUX_HOST_ADDRESS={PRIVATE}" in host.run("cat /etc/flux/client.env")
-    assert "restart of named, two copies write to mine" in host.output("registryctl doctor")
+    host.run("registryctl restart named --hold 1s")
+    log = host.run("journalctl -u flux-run@named")
+    assert log.rindex(": stopped") < log.rindex("started process"), "two copies have written to one volume"
     host.run("registryctl uninstall cache --delete-volumes; registryctl uninstall late --delete-volumes")
     assert host.run("docker volume ls --quiet") == "mine"
 

@@ -50,7 +50,13 @@ async fn expect(cluster: &Cluster, code: i32, args: &[&str]) -> String {
 
 /// Starts the shell `script` as a worker of the service `jobs`, in the cluster's directory. `host` is only its name.
 fn worker(cluster: &Cluster, host: &str, script: &str) -> Child {
-    let flags = "run jobs --follow --version v1 --port none --ready-after 1s --restart always --host";
+    worker_with(cluster, "--capture ", host, script)
+}
+
+/// The same with other `flags`, each of which is followed by a space.
+fn worker_with(cluster: &Cluster, flags: &str, host: &str, script: &str) -> Child {
+    let flags =
+        format!("run jobs --follow --version v1 --port none --ready-after 1s --restart always {flags}--host");
     let mut command = registryctl(cluster, &Vec::from_iter(flags.split(' ')));
     command.args([host, "--env", "SECRET_KEY=open-sesame", "--", "sh", "-c", script]);
     command.current_dir(cluster.dir()).env("STATE_DIRECTORY", cluster.dir().join(host));

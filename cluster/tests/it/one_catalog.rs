@@ -184,6 +184,12 @@ fn hung_copy_is_offered_only_while_no_other_passes_and_is_replaced() {
         })
         .await;
         assert!(serving().await.is_some_and(|substitute| substitute != pid));
+        // The copy may only be busy, so it gets no signal until it responds.
+        let status = || std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap_or_default();
+        tokio::time::sleep(std::time::Duration::from_secs(3)).await;
+        assert!(status().contains("T (stopped)"), "{}", status());
+        kill(Pid::from_raw(pid), Signal::SIGCONT).expect("the process exists");
+        eventually("the copy stops once it responds", TIMEOUT, async || status().is_empty()).await;
         assert!(apis.ctl(0, "services").await.contains("1 replaced"));
         let metrics = send_ok(Method::GET, format!("{}/metrics", apis.rest), None).await;
         assert!(metrics.contains(r#"registry_placement_hung_copies{host="127.0.0.1",service="hello"} 1"#));

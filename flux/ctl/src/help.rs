@@ -107,7 +107,10 @@ const GLOBAL_FLAGS_SUMMARY: &str = "  --endpoints URLS       The registry's node
 /// Each heading in the help of `run` and `install`, with its flags. Some flags belong to `install` alone.
 const FLAG_GROUPS: [(&str, &[&str]); 9] = [
     ("Hosts", &["on", "upload", "dry-run"]),
-    ("Program", &["port", "copies", "directory", "env", "env-file", "unset-env", "restart", "no-capture"]),
+    (
+        "Program",
+        &["port", "copies", "directory", "env", "env-file", "unset-env", "restart", "capture", "no-capture"],
+    ),
     (
         "Routes and calls",
         &[

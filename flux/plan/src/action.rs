@@ -67,7 +67,7 @@ pub enum Action {
     },
     /// Bring a copy up again if it is still draining. Otherwise let it end.
     Resume(u64),
-    /// Stop a drained copy although a balancer has not seen its drain. It answers `HostPlan::kept`.
+    /// Stop a drained copy that keeps running. It answers `HostPlan::kept` and `HostPlan::spared`.
     Release(u64),
     /// Stop the command of `--before-deploy`. Its work then fails.
     AbortCommand,

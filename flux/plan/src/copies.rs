@@ -77,6 +77,7 @@ impl HostPlan {
             self.actions.push(Action::Stop { id: copy.id, force: makes_room || copy.is_exclusive });
         }
         self.release_kept(makes_room);
+        self.release_spared(makes_room);
     }
 
     /// Starts the missing copies of `goal`. The first starts alone, because a program may migrate its data when it starts.

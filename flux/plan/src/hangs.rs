@@ -1,14 +1,16 @@
 //! Replaces a copy that hangs. A *substitute* of the same release starts beside it, and the hung copy drains only once the
 //! substitute serves. Stopping it first would turn a slow database into an outage.
+//!
+//! The drained copy is then *spared* for a while, because it may only be busy with work that no request waits for.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use flux_records::follow::CopyState::{Ready, Stopping};
 use flux_records::follow::{HANGS_PERIOD, HealthReport};
 
 use super::copies::Goal;
-use super::{Action, Dismissal, HostPlan, PlannedCopy, Role};
+use super::{Action, Dismissal, HostPlan, Keeping, PlannedCopy, Role};
 
 /// How long a substitute must serve before the hung copy drains. If the cause is overload, the substitute falls silent within
 /// this time too, and the relieved copy responds again.
@@ -70,6 +72,10 @@ impl PlannedCopy {
         self.health.as_ref().is_some_and(|health| health.report.failure.is_some())
     }
 
+    pub(super) fn is_spared(&self) -> bool {
+        matches!(self.keeping, Keeping::Spared)
+    }
+
     fn is_among(&self, ids: &[String]) -> bool {
         self.health.as_ref().is_some_and(|health| ids.contains(&health.report.id))
     }
@@ -81,6 +87,26 @@ impl HostPlan {
     pub fn checked(&mut self, id: u64, health: Health) {
         if let Some(copy) = self.copies.iter_mut().find(|copy| copy.id == id) {
             copy.health = Some(health);
+        }
+    }
+
+    /// Notes that a hung copy has drained and is deregistered, and keeps running until [`Action::Release`] at the latest. Neither
+    /// a deploy nor the next attempt waits for it.
+    pub fn spared(&mut self, id: u64) {
+        let waits = |copy: &&mut PlannedCopy| copy.is_dismissed && matches!(copy.keeping, Keeping::NotAsked);
+        if let Some(copy) = self.copies.iter_mut().find(|copy| copy.id == id).filter(waits) {
+            copy.keeping = Keeping::Spared;
+        }
+    }
+
+    /// Releases all but the oldest spared copy of each slot. If copies cannot overlap, `makes_room` releases that one too.
+    pub(super) fn release_spared(&mut self, makes_room: bool) {
+        let mut slots = BTreeSet::new();
+        for copy in self.copies.iter_mut().filter(|copy| copy.is_spared()) {
+            if makes_room || !slots.insert(copy.slot) {
+                copy.keeping = Keeping::Over;
+                self.actions.push(Action::Release(copy.id));
+            }
         }
     }
 
@@ -123,7 +149,7 @@ impl HostPlan {
 
     fn begin_attempt(&mut self, now: Instant) {
         let is_due = self.hangs.pause.is_none_or(|(ended, pause)| now >= ended + pause)
-            && !self.copies.iter().any(|copy| copy.is_dismissed);
+            && !self.copies.iter().any(|copy| copy.is_dismissed && !copy.is_spared());
         if !is_due || self.is_changing() || self.hangs.has_lost_registry {
             return;
         }

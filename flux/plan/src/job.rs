@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use flux_records::follow::{Task, TaskKind, TaskReport, TaskState};
+use flux_records::follow::{SAVE_TIME_MAX, Task, TaskKind, TaskReport, TaskState};
 
 use super::copies::Goal;
 use super::{Action, Cause, Comparison, Failure, HostPlan, PlannedCopy, Role, Settings, Work};
@@ -14,8 +14,8 @@ pub const RELOAD_HOLD: Duration = Duration::from_secs(5);
 /// How long the old copies wait for the balancers to hold the requests. They then stop anyway, after a drain.
 const PAUSE_WAIT: Duration = Duration::from_secs(20);
 
-/// How long the requests stay held while the wanted release starts again.
-const RESTORE_WAIT: Duration = Duration::from_secs(60);
+/// How long the requests stay held while the other copies save their data, and the wanted release starts again.
+const RESTORE_WAIT: Duration = SAVE_TIME_MAX.saturating_add(Duration::from_secs(60));
 
 pub(super) struct Job {
     pub release: u64,
@@ -312,7 +312,10 @@ impl HostPlan {
                 return is_late || self.wanted.is_none() || self.serving().or(self.failure()).is_some();
             }
             Step::Settle => {
-                let mut ending = self.copies.iter().filter(|it| !it.is_live() && it.kept_for().is_none());
+                let mut ending = self
+                    .copies
+                    .iter()
+                    .filter(|it| !it.is_live() && it.kept_for().is_none() && !it.is_spared());
                 return ending.all(|it| Some(it.release) == self.wanted);
             }
         }

@@ -5,11 +5,13 @@ use super::{Action, HostPlan, PlannedCopy};
 /// The maximum number of kept copies for each of `--copies`.
 pub const KEPT_MAX: usize = 3;
 
-/// Whether a copy that is stopping waits for a lost balancer.
+/// Whether a copy that has drained keeps running.
 pub(super) enum Keeping {
     NotAsked,
     /// Names the balancers that have not confirmed the drain.
     For(String),
+    /// It hangs, but may only be busy. See [`HostPlan::spared`].
+    Spared,
     /// It has been released, or has exited.
     Over,
 }
@@ -18,7 +20,7 @@ impl PlannedCopy {
     pub(super) fn kept_for(&self) -> Option<&str> {
         match &self.keeping {
             Keeping::For(balancers) => Some(balancers),
-            Keeping::NotAsked | Keeping::Over => None,
+            Keeping::NotAsked | Keeping::Spared | Keeping::Over => None,
         }
     }
 }

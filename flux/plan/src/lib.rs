@@ -46,6 +46,9 @@ use self::releases::{Load, Release};
 /// after a copy has been healthy for the longest.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(10));
 
+/// The last entry of a report's notes is left for the number of further cuts.
+const NOTES_MAX: usize = ENTRIES_MAX - 1;
+
 /// The copies of one supervisor, and what they should be.
 #[derive(Default)]
 pub struct HostPlan {
@@ -75,6 +78,8 @@ pub struct HostPlan {
     /// When the failed `--before-deploy` of the first start may be asked for again.
     task_retry_at: Option<Instant>,
     notes: Vec<String>,
+    /// The number of cuts in the running deploy for which `notes` had no room.
+    further_cuts: u32,
     output: String,
     has_started: bool,
     was_ready: bool,
@@ -163,6 +168,7 @@ impl HostPlan {
             self.abandon_task();
             (self.prepared, self.rejected) = (None, None);
             (self.notes, self.output) = Default::default();
+            self.further_cuts = 0;
         }
         if old.deploy_id != assignment.deploy_id || old.candidate != self.assignment.candidate {
             self.candidate = None;
@@ -303,9 +309,15 @@ impl HostPlan {
 
     /// Adds a sentence to the result of the running deploy, if there is one.
     pub fn note(&mut self, text: String) {
-        if self.assignment.deploy_id != 0 && self.notes.len() < ENTRIES_MAX && !self.notes.contains(&text) {
+        if self.assignment.deploy_id != 0 && self.notes.len() < NOTES_MAX && !self.notes.contains(&text) {
             self.notes.push(text);
         }
+    }
+
+    /// Like [`HostPlan::note`], for requests or work that a stop has cut. A cut is counted even if its sentence does not fit.
+    pub fn note_cut(&mut self, text: String) {
+        self.further_cuts += u32::from(self.notes.len() == NOTES_MAX);
+        self.note(text);
     }
 
     /// Returns what the registry must know.
@@ -316,7 +328,7 @@ impl HostPlan {
             Some(balancers) => CopyReport::new(&self.releases[&copy.release].version, Kept).detail(balancers),
             None => entry(copy.release, copy.state, &copy.detail),
         };
-        let mut copies: Vec<_> = self.copies.iter().map(describe).collect();
+        let mut copies: Vec<_> = self.copies.iter().filter(|copy| !copy.is_spared()).map(describe).collect();
         let loading = if self.profile().image { "pulling the image" } else { "" };
         let named = self.wanted.into_iter().chain(self.candidate.filter(|_| self.candidate != self.wanted));
         let is_loading = |id: &u64| self.releases[id].load == Load::Running;
@@ -334,12 +346,14 @@ impl HostPlan {
         let checked =
             self.copies.iter().filter(|copy| copy.is_live()).filter_map(|copy| copy.health.as_ref());
         let image = |release: Option<u64>| self.releases[&release?].image.clone();
+        let further_cuts = (self.further_cuts > 0)
+            .then(|| format!("made {} more cuts, which `registryctl logs` names", self.further_cuts));
         Report {
             copies,
             has_started: self.has_started,
             task,
             wants_pause: self.job.as_ref().is_some_and(|job| job.wants_pause),
-            notes: self.notes.clone(),
+            notes: self.notes.iter().cloned().chain(further_cuts).collect(),
             output: self.output.clone(),
             can_keep: true,
             can_renew: true,

@@ -391,3 +391,11 @@ fn deploy_that_the_registry_repeats_keeps_its_copies() {
     assert_eq!(host.assign("v2", None, 7), "");
     assert_eq!(host.plan.serving(), Some("v2"));
 }
+
+#[test]
+fn result_counts_the_cuts_that_it_cannot_name() {
+    let mut host = Host::deploying();
+    (1..=32).for_each(|copy| host.plan.note_cut(format!("killed jobs-{copy}")));
+    let notes = host.plan.report().bounded().notes;
+    assert_eq!(notes[6..], ["killed jobs-7", "made 25 more cuts, which `registryctl logs` names"]);
+}

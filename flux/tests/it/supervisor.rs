@@ -3,6 +3,8 @@
 #[cfg(feature = "system-tests")]
 mod containers;
 #[cfg(feature = "system-tests")]
+mod grace;
+#[cfg(feature = "system-tests")]
 mod handovers;
 mod health;
 mod output;

@@ -21,7 +21,8 @@ pub(crate) use commands::{
 };
 pub(crate) use faults::Planned;
 
-/// The time in which a supervisor finds a hung copy, starts its substitute, drains it and kills it.
+/// The time in which a supervisor finds a hung copy, starts its substitute, drains it and kills it. The supervisors have a
+/// `--deadline`, without which the copy would keep running for ten minutes.
 const HANG_MAX: Duration = Duration::from_mins(2);
 
 #[derive(Clone, Debug, PartialEq, Eq)]

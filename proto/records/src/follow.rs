@@ -14,6 +14,10 @@ pub const TEXT_BYTES_MAX: usize = 256;
 pub const RESTARTS_PERIOD: Duration = Duration::from_mins(10);
 /// The period that [`Report::hung_copies`] covers.
 pub const HANGS_PERIOD: Duration = Duration::from_hours(24);
+/// How long a worker or a hung copy may take to finish its job, unless a flag sets another time.
+pub const JOB_TIME_MAX: Duration = Duration::from_mins(10);
+/// How long a program that cannot run twice may take to save its data, unless a flag sets another time.
+pub const SAVE_TIME_MAX: Duration = Duration::from_secs(90);
 /// The limit of [`Report::health`]. A supervisor has up to 32 slots, each with up to four copies that are checked.
 const HEALTH_ENTRIES_MAX: usize = 128;
 /// The limits of [`Report::output`].

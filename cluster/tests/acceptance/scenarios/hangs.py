@@ -48,7 +48,8 @@ def all_copies(world: World) -> None:
         within(60, "the site serves again", lambda: first.output(serves), since)
         histories = "; ".join(f"registryctl history {instance['id']}" for instance in instances)
         eventually("the history has both replacements", lambda: first.run(histories).count("because it hung") == 2, 120)
-        eventually("the hung copies end", lambda: not any(map(set.intersection, hung, copies(world, "frozen"))))
+        assert all(map(set.issubset, hung, copies(world, "frozen"))), "a copy that may only be busy was stopped"
+        eventually("the hung copies end", lambda: not any(map(set.intersection, hung, copies(world, "frozen"))), 630)
         assert site.sample("version") == {"v1"}
         print(listed := first.run("registryctl services"))
         assert "HUNG" in listed

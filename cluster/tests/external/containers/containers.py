@@ -277,6 +277,68 @@ def moved_volumes() -> None:
         host.stop()
 
 
+def host_names() -> None:
+    """A container with a volume finds its data under the same host name, also one that an earlier release has started."""
+
+    def host_name() -> str:
+        return run("docker", "exec", container(), "cat", "/etc/hostname").strip()
+
+    with cluster("host_names"):
+        flags = ["--version", "good1", "--state-dir", str(WORK / "queue"), *RELEASE, "--volume", "queue:/queue"]
+        host = Host("named", *flags).logged("ready: confirmed")
+        assert host_name() == "web-1"
+        Host("twin", *flags).refused("is using the volume queue")
+        label = run("docker", "inspect", "--format", '{{index .Config.Labels "flux.run"}}', container()).strip()
+        host.stop()
+
+        earlier = ["--name", "flux-web-earlier", "--label", f"flux.run={label}", "--volume", "queue:/queue"]
+        run("docker", "run", "--detach", "--init", *earlier, "localhost/base:1", "sleep", "600")
+        random_name = host_name()
+        for log in ("adopts", "remembers"):
+            host = Host(log, *flags).logged("ready: confirmed")
+            assert host_name() == random_name
+            host.stop()
+
+
+def database_without_volume() -> None:
+    with cluster("database_without_volume"):
+        flags = ["--version", "good1", "--internal", "--tcp-port", "6379", "--state-dir", str(WORK / "cache")]
+        Host("forgetful", *flags, *RELEASE).refused("has --tcp-port and no volume")
+        Host("stateless", *flags, "--overlap", *RELEASE).logged("ready: confirmed").stop()
+    ctl = ["env", "-u", "REGISTRY_ENDPOINTS", REGISTRYCTL, "--root", str(WORK / "cache-host")]
+    run(*ctl, "init", "--address", "127.0.0.9")
+    (WORK / "cache-host/etc/flux/services/web.env").write_text(f"DOCKER_HOST={os.environ['DOCKER_HOST']}\n")
+    assert "has --tcp-port and no volume" in run(*ctl, "install", "web", *flags, *RELEASE, code=2)
+    run(*ctl, "install", "web", *flags, *RELEASE, "--volume", "/data")
+
+
+def grace_periods() -> None:
+    """Each program exits 14 s after SIGTERM, if that reaches it. Only some may take that long."""
+    job = "trap 'sleep 14; exit 0' TERM; sleep 600 & wait"
+    server = "PORT=3000 python3 /release.py good1 & wait"
+    saving = f"trap 'for n in $(seq 14); do seq 9999 >>/data/dump; sleep 1; done; exit 0' TERM; {server}"
+    idle = f"trap 'sleep 14; exit 0' TERM; {server}"
+    worker = ["--port", "none", "--ready-after", "1s", "--image", "localhost/base:1", "--"]
+    database = [*RELEASE[:-1], "--volume"]
+    cases = {
+        "job": (0, [*worker, "--", "sh", "-c", job]),
+        "job-behind-init": (0, [*worker, "--init", "--", "sh", "-c", job]),
+        "no-handler": (137, [*worker, "--", "sleep", "600"]),
+        "saving": (0, [*database, "saved:/data", "--", "sh", "-c", saving]),
+        "idle": (137, [*database, "idle:/data", "--", "sh", "-c", idle]),
+    }
+    with cluster("grace_periods"):
+        hosts = {
+            name: Host(name, "--version", "good1", "--state-dir", str(WORK / name), *flags).logged(": ready")
+            for name, (_, flags) in cases.items()
+        }
+        for host in hosts.values():
+            host.process.terminate()
+        codes = {name: host.process.wait(TIMEOUT_S) for name, host in hosts.items()}
+        assert codes == {name: code for name, (code, _) in cases.items()}, codes
+        hosts["no-handler"].logged("still running 10s after SIGTERM")
+
+
 def network_aliases() -> None:
     with cluster("network_aliases"):
         run("docker", "network", "create", "project")
@@ -480,7 +542,8 @@ def own_image() -> None:
 def main() -> None:
     of_run = (replacement, host_network, leftovers, deploys, variables, commands, engine_restarts, pulls, moved_tags)
     beside_others = (foreign_volumes, moved_volumes, network_aliases, internal_networks)
-    tests = {test.__name__: test for test in (*of_run, *beside_others, build_context, own_image)}
+    with_data = (host_names, database_without_volume, grace_periods)
+    tests = {test.__name__: test for test in (*of_run, *with_data, *beside_others, build_context, own_image)}
     Path(REGISTRYCTL).symlink_to(PROGRAM)
     DOCKER.start()
     run("docker", "import", sys.argv[3], "localhost/base:1")

@@ -9,7 +9,7 @@ use tokio::{
     time::timeout,
 };
 
-use super::{expect, registryctl, shows, worker};
+use super::{expect, registryctl, shows, worker, worker_with};
 use crate::support::{TIMEOUT, leader, options, with_cluster};
 
 #[test]
@@ -73,5 +73,18 @@ fn follower_gets_each_line_once_across_a_failover_and_is_told_what_it_lost() {
         shows(cluster, 0, "logs jobs --tail 5", &["| end"]).await;
         while next().await != "end" {}
         assert!(fs::read_to_string(messages).expect("it exists").contains("127.0.0.2: skipped "));
+    });
+}
+
+#[test]
+fn registry_without_tokens_gets_no_output_by_default() {
+    with_cluster(Options { nodes: 1, balancers: 0, backends: 0, ..options("logs_open") }, async |cluster| {
+        let script = "echo private words; [ {version} = v1 ] || exit 3; exec sleep 600";
+        let _host = worker_with(cluster, "", "127.0.0.2", script);
+        shows(cluster, 0, "services", &["1/1"]).await;
+        let failed_deploy = expect(cluster, 7, &["deploy", "jobs", "v2"]).await;
+        for output in [failed_deploy, shows(cluster, 0, "logs jobs", &[]).await] {
+            assert!(output.contains("--capture") && !output.contains("private"), "{output}");
+        }
     });
 }

@@ -95,7 +95,6 @@ fn tcp_port_needs_its_grant_and_gives_callers_a_host_and_a_port() {
         assert!(err.contains("cache has only a TCP health check and no TCP port"), "{err}");
 
         first.ctl(&install).await.ok();
-        assert!(first.read("etc/flux/services/cache.env").contains("--stop-first"));
         limited.ctl(&install).await.ok();
         let token = first.read("etc/flux/services/cache.token");
         let set = |flags: &str| format!("--token {token} service set cache {flags}");

@@ -286,7 +286,7 @@ fn described_command_changes_nothing_and_dry_run_names_what_another_would() {
         let files = || site.hosts.each_ref().map(|host| files(&host.path("etc")));
         // Below --root, no unit starts that would add the routes.
         site.ctl("service set web --route a.test --route b.test", &[]).await.ok();
-        // `install` adds --port, --follow, --pass-credentials, --stop-first and flags for the engine to these.
+        // `install` adds --port, --follow, --pass-credentials and flags for the engine to these.
         for (name, flags) in [
             (
                 "web",

@@ -113,7 +113,7 @@ fn following_does_not_end_unnoticed() {
 }
 
 #[test]
-fn writable_volume_implies_stop_first() {
+fn implied_stop_first_is_neither_written_nor_a_change() {
     run(async {
         let mut machine = machine("volumes").await;
         machine.start_node();
@@ -133,23 +133,31 @@ fn writable_volume_implies_stop_first() {
             // A fixed port is never replaced while it runs.
             ("--port 8000 -- -v data:/data", false),
         ] {
-            let err = install(flags).await.ok().err;
-            assert_eq!(machine.read(UNIT_FILE).contains("--stop-first"), stops_first, "{flags}");
-            assert_eq!(err.contains("added --stop-first"), stops_first, "{flags}: {err}");
-            assert!(!machine.ctl("doctor").await.out.contains("two copies"), "{flags}");
+            install(flags).await.ok();
+            assert!(!machine.read(UNIT_FILE).contains("--stop-first"), "{flags}");
+            // Release 0.1.6 has written the flag, and a variable for hung copies.
+            let released =
+                machine.read(UNIT_FILE).replace("OPTIONS=\"", "FLUX_REPLACE_HUNG=1\nOPTIONS=\"--stop-first ");
+            fs::write(machine.path(UNIT_FILE), released).expect("the directory is writable");
+            let report = install(&format!("--dry-run {flags}")).await.ok().out;
+            assert_eq!(report.contains("would not change"), stops_first, "{flags}: {report}");
         }
         install("--copies 2 -- -v data:/data").await.fails(2, "--overlap");
 
         install("-- -v data:/data").await.ok();
-        let released = machine.read(UNIT_FILE).replace(" --stop-first", "");
-        fs::write(machine.path(UNIT_FILE), released).expect("the directory is writable");
-        let report = machine.ctl("doctor").await.out;
-        assert!(report.contains("two copies write to data"), "{report}");
+        let twin = async |flags: &str| {
+            machine.ctl(&format!("install twin --image shop {flags}-- -v data:/data")).await
+        };
+        twin("").await.fails(6, "twin and web both write to data");
+        twin("--share-volumes ").await.ok();
+        assert!(!machine.ctl("doctor").await.out.contains("both write to"));
 
-        machine.ctl("install twin --image shop -- -v data:/data").await.ok();
+        // A pair that an earlier release has installed can still be changed.
+        let file = UNIT_FILE.replace("web", "twin");
+        let released = machine.read(&file).replace("--share-volumes ", "");
+        fs::write(machine.path(&file), released).expect("the directory is writable");
+        install("--env A=1 -- -v data:/data").await.ok();
         let report = machine.ctl("doctor").await.out;
         assert!(report.contains("twin and web both write to data"), "{report}");
-        install("--share-volumes -- -v data:/data").await.ok();
-        assert!(!machine.ctl("doctor").await.out.contains("both write to"));
     });
 }

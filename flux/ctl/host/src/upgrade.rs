@@ -38,8 +38,8 @@ requests if no other host serves it.";
 
 #[derive(Debug, Args)]
 pub struct Upgrade {
-    /// How long each step may wait, for example for another node or a deploy, before the command exits with 4.
-    #[arg(long, default_value = "10m", value_parser = duration)]
+    /// How long each step may wait, for example for another node or for a deploy that waits for a worker's job, before the command exits with 4.
+    #[arg(long, default_value = "15m", value_parser = duration)]
     deadline: Duration,
     /// A token for upgrading a host without a node while the nodes still run 0.1.2. It needs `register:flux-upgrade`,
     /// and `operate` for the services that only this host runs.

@@ -11,7 +11,7 @@ mod store;
 #[cfg(test)]
 mod tests;
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fs::File;
 use std::io::{self, IsTerminal};
 use std::os::fd::{AsFd, BorrowedFd};
@@ -33,11 +33,18 @@ use crate::system::sys;
 const CATCH_UP_MAX: Duration = Duration::from_secs(1);
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(5);
 
+/// What a registry without tokens gets in place of the output.
+pub(crate) const WITHHELD: &str = "[the registry has no tokens, so this host keeps the output to itself; `run --capture` lets every client read it]";
+
 /// The output of all copies.
 #[derive(Default)]
 pub(crate) struct Capture {
     store: Store,
     pumps: RefCell<Vec<Pump>>,
+    /// Whether the supervisor has `--capture`.
+    is_public: Cell<bool>,
+    /// Whether the registry had authentication when it last responded.
+    has_tokens: Cell<bool>,
 }
 
 /// The output of one copy. Dropping it marks the copy as ended.
@@ -101,7 +108,7 @@ impl Capture {
 
     pub fn restore(saved: &Inheritance) -> Capture {
         let running: Vec<_> = saved.copies().filter_map(|it| Some(it.child.pipes.as_ref()?.tail)).collect();
-        Capture { store: Store::restore(&saved.output, &running), pumps: RefCell::default() }
+        Capture { store: Store::restore(&saved.output, &running), ..Capture::default() }
     }
 
     pub fn adopt(&self, pipes: &Pipes) -> io::Result<Output> {
@@ -124,9 +131,18 @@ impl Capture {
         }));
     }
 
+    pub fn set_public(&self, is_public: bool) {
+        self.is_public.set(is_public);
+    }
+
+    /// Returns whether output may leave this host.
+    pub fn may_send(&self) -> bool {
+        self.is_public.get() || self.has_tokens.get()
+    }
+
     /// Responds to the readers of `registryctl logs`.
     pub async fn serve(&self, session: &Session<'_>, service: &str, host: &str) -> std::convert::Infallible {
-        source::serve(session, &self.store, service, host).await
+        source::serve(session, self, service, host).await
     }
 
     /// Waits up to `limit` until all output has been passed on.

@@ -7,13 +7,13 @@ mod control_group;
 mod data;
 mod engine;
 mod environment;
+mod host_names;
 mod image;
 mod inspect;
 mod ledger;
-mod mounts;
 mod publish;
+mod stop;
 mod volumes;
-mod words;
 
 use std::cell::OnceCell;
 use std::ffi::OsString;
@@ -24,6 +24,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use flux_client::{Instance, TTL_DEFAULT};
+use flux_records::follow::SAVE_TIME_MAX;
 use flux_session::{CliError, Session};
 use tokio::time::sleep;
 
@@ -33,23 +34,19 @@ use self::engine::CALL_TIMEOUT;
 use self::environment::Environment;
 pub(crate) use self::environment::engine_variables;
 pub(crate) use self::image::Image;
-pub use self::mounts::{SharedVolume, shared_volumes};
 use self::publish::Published;
 use self::volumes::USER_LABEL;
 pub use self::volumes::volume_prefix;
-pub use self::words::Words;
 use crate::settings::flags::{Port, Pull, Run};
+use crate::settings::grace::{Grace, SHORT_GRACE};
 use crate::settings::host_address::local_host;
 use crate::settings::launch::{Launch, VERSION_VARIABLE};
 use crate::settings::port;
 use crate::settings::variables::Variables;
+use crate::settings::words::Words;
 use crate::state::inheritance;
 use crate::system::address::Claim;
-use crate::system::processes::{self, Process};
-
-/// What to say of a container that [looks like a database](Run::expects_data), and has nowhere to keep its data.
-pub const NO_VOLUME_WARNING: &str = "the container has no volume, so each restart deletes what it has stored; name its data directory \
-                                     with `-- --volume PATH`, or give --overlap if it stores nothing";
+use crate::system::processes::Process;
 
 /// Limits the engine's copy of the output, which `run` passes on anyway.
 const LOG_LIMIT: [&str; 4] = ["--log-opt", "max-size=10m", "--log-opt", "max-file=3"];
@@ -94,9 +91,13 @@ impl Container {
         let leftovers: Vec<_> =
             all.split_whitespace().filter(|name| claim(name).is_ok()).map(|it| (it, None)).collect();
         Box::pin(volumes::adopt(engine, &leftovers)).await?;
+        if image.owns_data() {
+            Box::pin(host_names::adopt(engine, &leftovers)).await?;
+        }
         for (name, _) in leftovers {
-            if image.holds_data() {
-                let _ = image.stop(name).await; // the removal reports a failure of the engine
+            if image.holds_data() || engine.launch.flags.is_worker() {
+                // The removal reports a failure of the engine.
+                let _ = Box::pin(stop::stop(engine, name, "", image.grace())).await;
             }
             session.log(&match engine.call(image.removal(name), CALL_TIMEOUT).await {
                 Ok(_) => format!("removed the container {name}, which an earlier run left behind"),
@@ -143,11 +144,25 @@ impl Container {
         let (slot, user) =
             if let Job::Service(slot, _) = job { (slot, "copy") } else { (0, volumes::COMMAND) };
         let named = volumes::names(&engine.launch, &self.image.volume_targets, slot)?;
-        if let Some((_, name)) = named.first() {
-            if matches!(job, Job::Service(..)) && !flags.overlap {
-                Box::pin(volumes::require_unused(engine, name)).await?;
-            }
+        if let Some((_, name)) = named.first().filter(|_| matches!(job, Job::Service(..)) && !flags.overlap) {
+            Box::pin(volumes::require_unused(engine, name)).await?;
+        }
+        if !named.is_empty() || user == volumes::COMMAND && self.image.holds_data() {
             own.extend(["--label".to_owned(), format!("{USER_LABEL}={user}")]);
+        }
+        // `install` allows one supervisor of a service on a host.
+        let is_only_copy =
+            matches!(job, Job::Service(..)) && flags.copies == 1 && !engine.launch.is_installed();
+        if is_only_copy && let Some(conflict) = Box::pin(conflicts::twin(engine, words)).await {
+            return Err(conflict.into_error());
+        }
+        if self.image.owns_data()
+            && let Some(name) = host_names::for_slot(engine, words, slot)?
+        {
+            own.extend(["--hostname".to_owned(), name]);
+        }
+        if matches!(job, Job::Service(..)) {
+            own.extend(self.stop_timeout().map(|time| format!("--stop-timeout={}", stop::seconds(time))));
         }
         let mut words = words.with_volumes(&named);
         if let Job::Service(_, Some(instance)) = job {
@@ -209,6 +224,14 @@ impl Container {
         Ok(command)
     }
 
+    /// Returns how long the engine must wait for the container when the engine itself stops, unless its default suffices.
+    fn stop_timeout(&self) -> Option<Duration> {
+        // All containers of the host stay down until the engine has stopped the last.
+        let time = self.image.grace().longest().min(SAVE_TIME_MAX);
+        // Podman has no daemon that could stop, and would apply the time to each removal.
+        (time > SHORT_GRACE && !self.image.is_podman).then_some(time)
+    }
+
     /// Returns what the engine's command takes from its environment for the container.
     pub fn variables(&self) -> Vec<(&str, OsString)> {
         self.environment.exported.iter().map(|(name, value)| (name.as_str(), value.into())).collect()
@@ -218,7 +241,9 @@ impl Container {
     /// the next start removes it.
     pub fn removal(&self) -> Vec<OsString> {
         match self.image.holds_data() {
-            true => self.line(&self.image.stopping(&self.name).each_ref().map(String::as_str)),
+            true => self.line(
+                &stop::arguments(&self.name, self.image.grace().longest()).each_ref().map(String::as_str),
+            ),
             false => self.line(&self.image.removal(&self.name)),
         }
     }
@@ -257,26 +282,25 @@ impl Container {
             .is_ok()
     }
 
-    /// Returns the container's first process, which its control group reveals even while the engine is down.
-    pub async fn process(&self) -> Option<Process> {
-        let id = self.id.get().filter(|id| id.len() == 64)?.clone();
-        let is_inside = move |process: &Process| {
-            let groups = std::fs::read_to_string(format!("/proc/{}/cgroup", process.pid)).unwrap_or_default();
-            // Podman's monitor has a group with the same id.
-            groups.contains(&id) && !groups.contains("libpod-conmon-")
-        };
-        processes::find(|all| all.into_iter().filter(is_inside).min_by_key(|it| (it.started, it.pid))).await
+    fn id(&self) -> &str {
+        self.id.get().map_or("", String::as_str)
     }
 
-    /// Has the engine send the stop signal, and SIGKILL after `--grace`. Fails if the container does not exist yet.
-    pub async fn stop(&self) -> io::Result<()> {
-        self.image.stop(&self.name).await
+    /// Returns the container's first process, even while the engine is down.
+    pub async fn process(&self) -> Option<Process> {
+        stop::processes(self.id()).await.into_iter().next()
+    }
+
+    /// Sends the stop signal, and SIGKILL after `grace`. Returns the time that the container had, if that has run out.
+    /// Fails if the container does not exist yet, or if the engine is down.
+    pub async fn stop(&self, grace: Grace) -> io::Result<Option<Duration>> {
+        stop::stop(&self.image.engine, &self.name, self.id(), grace).await
     }
 
     /// Removes a container whose engine command has ended, although the container may still run.
-    pub async fn clean_up(&self) {
+    pub async fn clean_up(&self, grace: Grace) {
         if self.image.holds_data() {
-            let _ = self.stop().await; // the next start repeats it
+            let _ = self.stop(grace).await; // the next start repeats it
         }
         self.remove().await;
     }
@@ -295,6 +319,14 @@ pub fn engine_of(flags: &Run) -> OsString {
 /// Adopts the anonymous volumes of the `containers` that a handover is about to pass on.
 pub(crate) async fn adopt_volumes(image: &Image, containers: &[(&str, Option<u32>)]) -> Result<(), CliError> {
     Box::pin(volumes::adopt(&image.engine, containers)).await.map(drop)
+}
+
+/// Records the host names of the `containers` that a handover is about to pass on.
+pub(crate) async fn adopt_host_names(
+    image: &Image,
+    containers: &[(&str, Option<u32>)],
+) -> Result<(), CliError> {
+    Box::pin(host_names::adopt(&image.engine, containers)).await
 }
 
 fn claim(name: &str) -> io::Result<Claim> {

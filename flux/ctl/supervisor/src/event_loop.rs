@@ -33,6 +33,7 @@ use self::handovers::Handover;
 use self::readiness::{Readiness, UnitStatus};
 use self::reloads::Reload;
 use self::startup::{first_version, refusal};
+use crate::capture;
 use crate::copy::context::{Context, Event};
 use crate::copy::machine::Machine;
 use crate::copy::replica::Order;
@@ -110,7 +111,7 @@ pub(crate) async fn run(
         None => Launch::first(own.clone()),
     };
     let (memory, flags) = (Memory::open(session, &launch), &launch.flags);
-    let settings = flags.settings(&memory.stored.version, launch.is_installed(), launch.replaces_hung());
+    let settings = flags.settings(&memory.stored.version, launch.is_installed());
     let (service, profile) = (&flags.instance.service, settings.profile.clone());
     let (follower, (version, assignment)) = if let Some(it) = &inheritance {
         let follower = session.client.supervise_as(service, name, profile, &it.follower, process.generation);
@@ -304,7 +305,13 @@ impl Supervisor<'_, '_> {
 
     fn report(&self) {
         let digests = self.plan.wanted().and_then(|id| self.releases.get(&id)?.release.as_ref()?.digests);
-        let report = Report { can_keep: self.launch.flags.is_replaceable(), digests, ..self.plan.report() };
+        let mut report =
+            Report { can_keep: self.launch.flags.is_replaceable(), digests, ..self.plan.report() };
+        let capture = &self.context.family.capture;
+        capture.set_public(self.launch.flags.capture);
+        if !report.output.is_empty() && !capture.may_send() {
+            capture::WITHHELD.clone_into(&mut report.output);
+        }
         self.follower.report_state(self.assignment.as_ref().unwrap_or(&Assignment::default()), report);
     }
 

@@ -42,9 +42,7 @@ use self::commands::lock::{LOCK_HELP, Lock, lock};
 use self::commands::reload::{Reload, reload};
 pub use self::commands::run::preview;
 use self::commands::run::run_program;
-pub use self::container::{
-    Conflict, Containers, NO_VOLUME_WARNING, SharedVolume, Words, engine_of, shared_volumes, volume_prefix,
-};
+pub use self::container::{Conflict, Containers, engine_of, volume_prefix};
 pub use self::copy::checks::Responses;
 pub use self::event_loop::control::{ask_for_handover, ignore_lost_balancers};
 pub use self::event_loop::handover::{Refusal as HandoverRefusal, check as check_handover};
@@ -52,13 +50,15 @@ pub use self::event_loop::readiness::UnitStatus;
 pub use self::process::family::take_over_process;
 pub use self::release::calls::make_internal;
 use self::settings::flags::HELP;
-pub use self::settings::flags::{REPLACE_HUNG_VARIABLE, Run};
+pub use self::settings::flags::Run;
 pub use self::settings::host_address::{
     ADDRESS_VARIABLE, Named, host_name, is_own, is_private, local_host, missing, named,
 };
+pub use self::settings::mounts::{SharedVolume, shared_volumes};
 pub use self::settings::port::port_reference;
 pub use self::settings::prepare;
 pub use self::settings::variables::Variables;
+pub use self::settings::words::Words;
 
 #[derive(Debug, Subcommand)]
 #[allow(missing_docs, reason = "clap would put doc comments in the help")]

@@ -2,6 +2,7 @@
 
 pub(crate) mod child;
 pub(crate) mod family;
+pub(crate) mod grace;
 pub(crate) mod listener;
 pub(crate) mod oom;
 pub(crate) mod stop;

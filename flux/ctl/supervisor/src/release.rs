@@ -12,7 +12,7 @@ use flux_session::registry::digests::{self, Setup};
 use flux_session::{CliError, Session};
 use nix::unistd::geteuid;
 
-use crate::container::{self, Image, NO_VOLUME_WARNING};
+use crate::container::{self, Image};
 use crate::process::family::Family;
 use crate::process::oom::Rank;
 use crate::settings::flags::Run;
@@ -41,9 +41,9 @@ pub(crate) struct Release {
 /// The circumstances in which a release is loaded.
 pub(crate) struct Occasion {
     pub cause: Cause,
-    /// Whether the host can keep its present release if this one is refused. That is not so for a boot, a rollback or a
-    /// host that catches up.
-    pub is_trial: bool,
+    /// Whether a release that would lose data is refused, because the host keeps its present one or a user has started `run`.
+    /// A boot, a rollback and a host that catches up must start, and only warn.
+    pub may_refuse: bool,
     /// How often this release has been loaded before, each time without a healthy copy.
     pub failed_starts: u32,
     pub pin: Option<PinnedImage>,
@@ -52,7 +52,7 @@ pub(crate) struct Occasion {
 
 impl Occasion {
     pub const START: Occasion =
-        Occasion { cause: Cause::Start, is_trial: false, failed_starts: 0, pin: None, serving: None };
+        Occasion { cause: Cause::Start, may_refuse: false, failed_starts: 0, pin: None, serving: None };
 }
 
 impl Release {
@@ -61,7 +61,7 @@ impl Release {
         session: &Session<'_>,
         family: &Rc<Family>,
         launch: Launch,
-        Occasion { cause, is_trial, failed_starts, pin, serving }: Occasion,
+        Occasion { cause, may_refuse, failed_starts, pin, serving }: Occasion,
     ) -> Result<Release, CliError> {
         let (version, launch, mut notes) = (launch.next_version()?, Rc::new(launch), Vec::new());
         // A supervisor that restarts waits for a corrected file.
@@ -85,6 +85,12 @@ impl Release {
         let digests = setup.map(|setup| setup.with(variables.pairs()));
         let (mut engine_variables, mut image) = (Vec::new(), None);
         if launch.flags.image.is_some() {
+            // `install` has checked the flags of its unit.
+            if may_refuse && !launch.is_installed() {
+                launch
+                    .flags
+                    .require_separate_volumes(serving.as_ref().map(|release| &release.launch.flags))?;
+            }
             let mut found = Image::new(family, &launch, &version)?;
             engine_variables =
                 container::engine_variables(&found.words, &launch, &variables).map_err(invalid)?;
@@ -92,16 +98,18 @@ impl Release {
             match Box::pin(found.unused_data()).await {
                 Ok(None) => {}
                 Ok(Some(unused)) => {
-                    if is_trial {
+                    if may_refuse {
                         unused.require_consent()?;
                     }
                     notes.push(unused.to_string());
                 }
-                Err(error) if is_trial => return Err(error),
+                Err(error) if may_refuse => return Err(error),
                 Err(error) => notes.push(error.explain(&[]).1),
             }
-            if launch.flags.expects_data() && !found.holds_data() {
-                notes.push(NO_VOLUME_WARNING.to_owned());
+            match found.require_volume() {
+                Ok(()) => {}
+                Err(error) if may_refuse => return Err(error),
+                Err(error) => notes.push(error.explain(&[]).1),
             }
             image = Some(Rc::new(found));
         }
@@ -206,6 +214,9 @@ impl Release {
         let home = state.filter(|_| lacks_home && launch.is_installed() && !geteuid().is_root());
         let version = launch.flags.follow.then_some((VERSION_VARIABLE, self.version.as_str()));
         let given = self.variables.pairs().chain(version).map(|(name, value)| (name, value.into()));
-        home.map(|home| ("HOME", home.into_os_string())).into_iter().chain(given).collect()
+        // Python holds back what it prints to a pipe, and loses that when it is stopped.
+        let unbuffered =
+            launch.variable("PYTHONUNBUFFERED").is_none().then(|| ("PYTHONUNBUFFERED", "1".into()));
+        home.map(|home| ("HOME", home.into_os_string())).into_iter().chain(unbuffered).chain(given).collect()
     }
 }

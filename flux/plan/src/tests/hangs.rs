@@ -120,3 +120,47 @@ fn copies_that_cannot_overlap_are_replaced_only_on_request() {
         assert_eq!(host.end(1), "first 2 v1");
     }
 }
+
+impl Host {
+    /// Copy 1 is spared, and its substitute serves.
+    fn sparing() -> Host {
+        let mut host = Host::substituting();
+        assert_eq!(host.ready(2) + &host.wait(SUBSTITUTE_HOLD), "Hung 1");
+        assert_eq!(host.spare(1), "");
+        host
+    }
+
+    fn spare(&mut self, copy: usize) -> String {
+        self.plan.spared(self.copies[copy - 1]);
+        self.act()
+    }
+}
+
+#[test]
+fn slot_spares_only_its_oldest_hung_copy() {
+    let mut host = Host::sparing();
+    assert_eq!(host.check(2, true) + &host.order("v1", None, 0, stalled(&["2"])), "");
+    assert_eq!(host.wait(HANG), "start 3 v1");
+    assert_eq!(host.ready(3) + &host.wait(SUBSTITUTE_HOLD), "Hung 2");
+    assert_eq!(host.spare(2), "release 2");
+}
+
+#[test]
+fn spared_copy_outlasts_a_deploy_and_a_reload_unless_copies_cannot_overlap() {
+    let mut host = Host::sparing();
+    assert_eq!(host.assign("v1", Some("v2"), 7) + &host.ready(3), "start 3 v2");
+    assert_eq!(host.assign("v2", None, 7) + &host.end(2), "stop 2");
+    assert_eq!(host.states(), "v2 Ready");
+
+    let mut host = Host::sparing();
+    assert_eq!(host.reload() + &host.ready(3), "start 3 v1");
+    assert_eq!(host.wait(RELOAD_HOLD), "stop 2");
+    assert_eq!(host.end(2), "reloaded");
+
+    let mut host = Host::sparing();
+    let stops_old = Orders { stops_old: true, may_stop: true, ..Orders::default() };
+    let actions = host.order("v1", None, 7, Orders { may_stop: false, ..stops_old.clone() })
+        + &host.order("v1", None, 7, stops_old);
+    assert_eq!(actions, "force 2, release 1");
+    assert_eq!(host.states(), "v1 Stopping, v1 Stopping");
+}

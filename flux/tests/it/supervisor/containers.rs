@@ -83,6 +83,9 @@ async fn mistakes_start_no_container() {
         ("--image shop --pull never -- --pull=always", 2, "--pull conflicts"),
         ("--image shop --env A=1 -- -eA=2", 2, "A has another value"),
         ("--image shop --follow --version ../v1", 2, "invalid --version"),
+        ("--image shop --internal --tcp-port 6379", 2, "has --tcp-port and no volume"),
+        ("--image shop --internal --tcp-port 6379 -- -v /etc/passwd:/etc/users", 2, "no volume"),
+        ("--image shop --copies 2 -- -v data:/data", 2, "the 2 copies would all write to data"),
     ] {
         let (code, _, err) = run(rig.shell(&format!("$RUN --engine ./engine {flags}"))).await;
         assert!(code == expected && err.contains(message), "{flags}: {code} {err}");
@@ -147,6 +150,7 @@ async fn volume_of_the_image_outlasts_its_container_and_has_one_user() {
         ("--overlap", format!("{first}{first}stop\n")),
         ("--discard-volumes", "start \nstart \nstop\ndelete\n".to_owned()),
         ("-- --tmpfs /data", "start \nstart \nstop\n".to_owned()),
+        ("-- --volume=own:/data", "start --volume=own:/data\nstop\nstart --volume=own:/data\n".to_owned()),
     ] {
         let mut rig = rig().await;
         rig.write("source", ENGINE_WITH_VOLUME);
@@ -188,4 +192,14 @@ async fn port_is_published_on_all_addresses_only_behind_nat() {
         let sides: Vec<_> = started.split("--publish ").skip(1).collect();
         assert!(sides.len() == 1 && sides[0].starts_with(expected), "{flags}: {started}");
     }
+}
+
+#[tokio::test]
+async fn installed_container_without_a_volume_still_starts() {
+    let mut rig = rig().await;
+    rig.start(
+        "FLUX_INSTALLED=1 exec $RUN --engine ./engine --state-dir . --image shop --internal --tcp-port 6379",
+    );
+    rig.noted("run --name").await;
+    rig.logged("warning: the container has --tcp-port and no volume").await;
 }

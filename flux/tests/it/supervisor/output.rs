@@ -62,3 +62,13 @@ serve()";
     assert!(after < before + 8_192, "{before} KiB, and then {after} KiB");
     rig.stop().await;
 }
+
+#[tokio::test]
+async fn python_holds_back_no_output() {
+    let mut rig = Rig::new().await;
+    rig.python("app.py", "print('listening'); serve()");
+    rig.start("unset PYTHONUNBUFFERED; exec $RUN -- python3 app.py >out");
+    rig.ready().await;
+    rig.stop().await;
+    assert_eq!(rig.read("out"), "listening\n");
+}

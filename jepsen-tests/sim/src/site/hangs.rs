@@ -3,14 +3,22 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::rules;
 use super::truth::{Condition, RECONNECT_TIME, Replica, Site};
 
 const POLL: Duration = Duration::from_millis(100);
 
-/// By this time a hung copy has exited: its silence, a slow start, the substitute's hold, the drain and the stop.
+/// By this time a hung copy is deregistered: its silence, a slow start, the substitute's hold and the drain. One that
+/// cannot overlap has also stopped.
 const REPLACEMENT_TIME: Duration = Duration::from_secs(60);
+
+/// How long a hung copy keeps running once its substitute has served.
+const BUSY_TIME: Duration = Duration::from_mins(10);
+
+/// By this time a replaced copy that responds again has exited: the pause between two checks, and the stop.
+const STOP_TIME: Duration = Duration::from_secs(7);
 
 /// The length of a response that keeps sending. It outlasts a replacement, and the deadline of the drain after it.
 const STREAM_TIME: Duration = Duration::from_secs(90);
@@ -65,6 +73,7 @@ pub async fn come_and_go(site: Rc<Site>) {
 }
 
 /// Replaced: in a site at rest, a hung copy is replaced. One that completes requests is not, nor one whose substitute hangs too.
+/// A replaced copy keeps running until it responds or has had its time.
 pub async fn judge_one(site: Rc<Site>) {
     sleep(RECONNECT_TIME).await;
     let copy = site.pick(&servers(&site));
@@ -84,21 +93,51 @@ pub async fn judge_one(site: Rc<Site>) {
             // The balancers need not pick this copy.
             if timeout(REPLACEMENT_TIME, wait_while(&copy, &[Condition::BeforeStream])).await.is_ok() {
                 sleep(STREAM_TIME).await;
-                check_replaced(&site, &copy).await;
+                check_replaced(&site, &copy, false).await;
             }
         };
         copy.unit.faults.during(replacement).await;
     } else {
         set_condition(&site, &copy, Condition::Hung);
-        copy.unit.faults.during(check_replaced(&site, &copy)).await;
+        copy.unit.faults.during(check_replaced(&site, &copy, site.one_in(4))).await;
     }
     service.condition.take();
     servers(&site).iter().for_each(|copy| set_condition(&site, copy, Condition::Sound));
 }
 
-async fn check_replaced(site: &Site, copy: &Replica) {
-    if timeout(REPLACEMENT_TIME, copy.exited.cancelled()).await.is_err() {
-        site.checker.violated(format!("Replaced: {} still hangs after {REPLACEMENT_TIME:?}", copy.id));
+/// Unless the copy `stays_hung`, it recovers a while after its replacement.
+async fn check_replaced(site: &Site, copy: &Replica, stays_hung: bool) {
+    let violated = |what: &str| site.checker.violated(format!("Replaced: {} {what}", copy.id));
+    let (began, stops_first) = (Instant::now(), copy.unit.service.stops_first);
+    let has_substitute = || {
+        let is_substitute =
+            |other: &Rc<Replica>| other.slot == copy.slot && other.id != copy.id && other.listens();
+        site.copies_of(&copy.unit).iter().any(is_substitute)
+    };
+    let is_replaced = || match stops_first {
+        true => copy.exited.is_cancelled(),
+        false => rules::own_status(site, copy).is_none() && has_substitute(),
+    };
+    while !is_replaced() {
+        if began.elapsed() >= REPLACEMENT_TIME {
+            return violated(&format!("still hangs after {REPLACEMENT_TIME:?}"));
+        }
+        sleep(POLL).await;
+    }
+    if stops_first {
+        return;
+    }
+    sleep_until(if stays_hung { began + BUSY_TIME } else { Instant::now() + site.millis(1_000..30_000) })
+        .await;
+    if copy.is_signalled.get() {
+        return violated("is stopped, although it may only be busy");
+    }
+    if !stays_hung {
+        set_condition(site, copy, Condition::Sound);
+    }
+    let limit = if stays_hung { REPLACEMENT_TIME } else { STOP_TIME };
+    if timeout(limit, copy.exited.cancelled()).await.is_err() {
+        violated("still runs beside its substitute");
     }
 }
 

@@ -162,7 +162,7 @@ impl Program for SimProgram {
         })
     }
 
-    fn stop<'a>(&'a self, _: Option<&'a Instance>) -> LocalBoxFuture<'a, Stopped> {
+    fn stop<'a>(&'a self, _: Option<&'a Instance>, _: bool) -> LocalBoxFuture<'a, Stopped> {
         Box::pin(async {
             let site = &self.machine.site;
             if let Job::Serve(copy) = &self.job {

@@ -348,7 +348,6 @@ fn start_supervisor(site: &Site<'_>, host: Host, placement: &Placement) -> anyho
     command.args(["run", service.name(), "--follow", "--restart=always", "--version", FIRST_VERSION, DRAIN]);
     command.arg(format!("--host={}", site.address(role))).arg(format!("--copies={}", placement.copies));
     command.arg("--state-dir").arg(state).arg("--env-file").arg(site.variables_file(host, service));
-    command.env("FLUX_REPLACE_HUNG", "1");
     command.args(placement.stops_first.then_some("--stop-first"));
     command.arg(format!("--deadline={}s", site.layout.deadline_s));
     if service == Service::Pay && site.layout.traffic.iter().any(|kind| kind.is_grpc()) {

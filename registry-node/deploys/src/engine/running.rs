@@ -11,7 +11,11 @@ mod view;
 
 use std::time::Duration;
 
-use flux_records::{deadline::describe_cut, follow::TaskState, level_5};
+use flux_records::{
+    deadline::describe_cut,
+    follow::{CopyState, JOB_TIME_MAX, TaskState},
+    level_5,
+};
 use registry_catalog::{
     LEVEL_5, LEVEL_8,
     deploys::{DeployOutcome, Phase, StartStep},
@@ -109,6 +113,8 @@ pub(super) struct RunningDeploy {
     cut: u64,
     /// The revision of the assignments, and when the leader first saw it.
     ordered: (u64, Duration),
+    /// When a copy that must stop first was last seen stopping. The start timeout does not cover that wait.
+    last_stopping: Duration,
     /// When the reason for a wait was last stored.
     explained: Duration,
     /// Notes for the next transition.
@@ -132,6 +138,12 @@ impl RunningDeploy {
         let revision = view.fleet.catalog.versions_revision(&rows.service);
         if self.ordered.0 != revision {
             self.ordered = (revision, view.now);
+        }
+        let is_stopping = || {
+            view.followers().flat_map(|it| &it.report.copies).any(|copy| copy.state == CopyState::Stopping)
+        };
+        if deploy.plan.stop_first && view.now < self.ordered.1 + JOB_TIME_MAX && is_stopping() {
+            self.last_stopping = view.now;
         }
         self.cut +=
             samples.iter().filter_map(|it| it.counts.observations.as_ref()).map(|it| it.cut).sum::<u64>();
@@ -325,7 +337,7 @@ impl RunningDeploy {
             Shares::Awaited(waiting) => return Next::WaitFor(waiting),
         };
         if deploy.stage().phase == Phase::Starting {
-            let waited = held.min(view.now - self.ordered.1);
+            let waited = held.min(view.now - self.ordered.1.max(self.last_stopping));
             self.last_incomplete = view.now;
             return start::next(rows, deploy, view, (self.began, waited)).or_time_out(deploy, waited);
         }
@@ -361,7 +373,11 @@ impl RunningDeploy {
                     format!("{} on {}", deploy.name(Side::New), host.name),
                     &host.status(deploy).detail,
                 );
-                time_out(deploy, view.now - self.ordered.1.max(self.last_unblocked), what)
+                time_out(
+                    deploy,
+                    view.now - self.ordered.1.max(self.last_unblocked).max(self.last_stopping),
+                    what,
+                )
             }
             (None, None) => self.hold(deploy, view, view.now - self.last_incomplete, None),
         }

@@ -66,7 +66,8 @@ fn client_and_operator_both_learn_of_a_cut() {
     let internal = free_address();
     let port = SocketAddr::new(internal.ip(), 6432);
     with_cluster(site("follow_deadline", internal), async |cluster| {
-        let flags = "--version good1 --internal --tcp-port 6432 --health-path /health --deadline 2s";
+        let flags =
+            "--version good1 --internal --tcp-port 6432 --overlap --health-path /health --deadline 2s";
         let site = Site::start(cluster, 1, flags).await;
         let mut download = get(internal, "/until-close").await;
         download.read_u8().await.unwrap();

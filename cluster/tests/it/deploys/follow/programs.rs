@@ -3,7 +3,7 @@
 use std::fs;
 
 use cluster::Options;
-use nix::sys::signal::kill;
+use nix::sys::signal::{Signal, kill};
 use testkit::ports::free_address;
 
 use super::{Site, Traffic, one_node, result};
@@ -126,5 +126,20 @@ fn workers_are_deployed_and_rolled_back() {
         assert!(new.len() == 2 && new.iter().all(|pid| !old.contains(pid)), "{}", site.log(0));
         let placements = site.registry.placements(Some("web")).await.expect("the registry responds").value;
         assert_eq!((placements[0].ready, site.versions().await.len()), (2, 0), "{placements:?}");
+    });
+}
+
+#[test]
+fn service_with_a_tcp_port_stops_first_unless_it_may_overlap() {
+    with_cluster(one_node("follow_tcp_port"), async |cluster| {
+        for (flag, stops_first) in [("", true), (" --overlap", false)] {
+            let flags = format!("--version good1 --internal --tcp-port 6432 --health-path /health{flag}");
+            let mut site = Site::start(cluster, 1, &flags).await;
+            site.expect(0, "restart web --hold 1s").await;
+            let log = site.log(0);
+            assert_eq!(log.find(": stopped") < log.rfind("started process"), stops_first, "{log}");
+            site.signal(0, Signal::SIGTERM);
+            site.hosts[0].wait().await.expect("it is our child");
+        }
     });
 }

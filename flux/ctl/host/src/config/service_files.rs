@@ -7,7 +7,7 @@ use flux_session::CliError;
 use flux_session::host::layout::{self, Layout};
 use flux_session::host::secret;
 use flux_session::registry::digests::{self, Setup};
-use flux_supervisor::{REPLACE_HUNG_VARIABLE, port_reference};
+use flux_supervisor::port_reference;
 
 use crate::system::unit_syntax::assignments;
 
@@ -17,6 +17,9 @@ const END_OF_0_1_2: &str = "# Variables for the program may follow. `systemctl r
 
 /// The start of the comment with the flags of `install` that the supervisor does not get. JSON follows.
 const OTHER_FLAGS: &str = "# For `registryctl describe`: ";
+
+/// Release 0.1.6 has written this variable. It no longer has an effect.
+const REPLACE_HUNG_VARIABLE: &str = "FLUX_REPLACE_HUNG";
 
 /// The drop-in of a service with `--image`. The words after `--` are the engine's, and the engine needs root.
 pub(crate) const IMAGE_DROP_IN: &str = "# Written by `registryctl install`.
@@ -41,7 +44,8 @@ pub(crate) fn is_own_variable(name: &str) -> bool {
 /// Removes the differences between environment files that have no effect.
 pub(crate) fn normalised(text: &str) -> String {
     let text = with_current_markers(text);
-    text.split_inclusive('\n').filter(|line| !line.starts_with(OTHER_FLAGS)).collect()
+    let has_effect = |line: &&str| !line.starts_with(OTHER_FLAGS) && !line.starts_with(REPLACE_HUNG_VARIABLE);
+    text.split_inclusive('\n').filter(has_effect).collect()
 }
 
 fn with_current_markers(text: &str) -> String {
@@ -96,11 +100,6 @@ pub(crate) fn checksum_line(user_part: &str, variables: &str) -> String {
 /// Adds the supervisor's key to the result of [`env_file`].
 pub(crate) fn with_digests(text: &str, setup: &Setup) -> String {
     text.replacen(END, &format!("{}={}\n{END}", digests::VARIABLE, env_value(&setup.text())), 1)
-}
-
-/// Has the supervisor replace hung copies. An older one ignores the variable, whereas it would refuse a flag.
-pub(crate) fn with_hang_default(text: &str) -> String {
-    with_current_markers(text).replacen(END, &format!("{REPLACE_HUNG_VARIABLE}=1\n{END}"), 1)
 }
 
 /// Adds the comment that [`other_flags`] reads to the result of [`env_file`].

@@ -60,10 +60,12 @@ impl Service<'_> {
 
     /// Returns the definition in a text of `NAME.env`.
     pub(super) fn definition_in(&self, text: &str) -> Result<Definition, CliError> {
-        let mut run = RunFlags::of_file(self.name, text).ok_or_else(|| CliError::Refused {
-            what: format!("OPTIONS or COMMAND is invalid in {}", self.layout.shown(&self.env)),
-            hint: format!("correct it, or repeat `registryctl install {}`", self.name),
-        })?;
+        let mut run = RunFlags::of_file(self.name, text)
+            .ok_or_else(|| CliError::Refused {
+                what: format!("OPTIONS or COMMAND is invalid in {}", self.layout.shown(&self.env)),
+                hint: format!("correct it, or repeat `registryctl install {}`", self.name),
+            })?
+            .without_implied();
         let other: OtherFlags =
             other_flags(text).and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default();
         run.take_variables_from(None);

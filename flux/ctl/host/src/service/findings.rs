@@ -2,7 +2,7 @@
 
 use flux_commands::doctor::HostFinding;
 use flux_session::host::layout::Layout;
-use flux_supervisor::{NO_VOLUME_WARNING, missing, shared_volumes};
+use flux_supervisor::missing;
 
 use super::Service;
 use super::volumes::CONFLICT_REMEDY;
@@ -14,12 +14,6 @@ pub(crate) async fn examine(layout: &Layout) -> Vec<HostFinding> {
     for name in installed(layout).unwrap_or_default() {
         let Ok(service) = Service::new(layout, &name) else { continue };
         let Some(run) = service.flags() else { continue };
-        if let Some(volume) = shared_volumes(&run).first().filter(|_| run.overlaps()) {
-            found.push(HostFinding::warning(
-                format!("during a deploy or restart of {name}, two copies write to {volume}"),
-                format!("repeat `registryctl install {name}`, which adds --stop-first, or add --overlap if two copies may use the same files"),
-            ));
-        }
         found.extend(
             service.volume_conflict(&run).map(|it| HostFinding::warning(it, CONFLICT_REMEDY.to_owned())),
         );
@@ -47,9 +41,10 @@ pub(crate) async fn examine(layout: &Layout) -> Vec<HostFinding> {
             && let Ok(containers) = Box::pin(service.containers(&run)).await
             && let Ok(false) = containers.can_keep_data().await
         {
-            let remedy =
-                format!("export its data first, because repeating `registryctl install {name}` restarts it");
-            found.push(HostFinding::warning(format!("{name}: {NO_VOLUME_WARNING}"), remedy));
+            found.push(HostFinding::warning(
+                format!("the container of {name} has no volume, so a reboot deletes what it has stored, and deploys are refused"),
+                format!("export its data, and repeat `registryctl install {name}` with `-- --volume PATH`, or with --overlap if it stores nothing"),
+            ));
         }
         if let Some(port) = Box::pin(service.exposed_port(&run)).await {
             found.push(HostFinding::problem(

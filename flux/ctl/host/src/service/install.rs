@@ -18,9 +18,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use super::definition::OtherFlags;
 use super::sandbox::{Sandbox, SandboxFlags};
 use super::unit::Files;
-use super::{Service, hints, interruptible, volumes};
+use super::{Service, hints, interruptible};
 use crate::config::record::{Record, is_name};
-use crate::config::service_files::{env_file, follows, with_digests, with_hang_default, with_other_flags};
+use crate::config::service_files::{env_file, follows, with_digests, with_other_flags};
 use crate::remote::On;
 use crate::remote::protocol::{Inspection, Sent, VARIABLES_SOURCE};
 use crate::remote::releases::Releases;
@@ -169,7 +169,7 @@ pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout, given: &Inst
         flags.set("pass-credentials");
     }
     let old = service.flags();
-    volumes::decide_overlap(session, &mut flags, old.as_deref())?;
+    service.require_own_volumes(&flags.check()?, old.as_deref())?;
     Box::pin(service.decide_nat(session, &mut flags, old.as_deref())).await?;
     if has_followed && !flags.has("follow") {
         session.log("warning: the service will no longer follow deploys or get FLUX_VERSION; to keep that, add --follow");
@@ -276,13 +276,14 @@ impl Service<'_> {
             other.engine_words = added.len();
             flags.command = [added, flags.command].concat();
         }
-        Box::pin(self.require_data(session, &flags)).await?;
+        Box::pin(self.require_data(session, &flags, given.dry_run)).await?;
         flags.take_variables_from(variables.as_ref().map(|_| layout.shown(&self.variables)));
         let copy = variables.as_deref().unwrap_or_default();
         let env_with = |options: &[String]| env_file(&flags.command, !has_image, options, &own_lines, copy);
         let (mut env, old) = (env_with(&flags.options()), layout.read(&self.env)?.unwrap_or_default());
-        // A flag that was added by default has another place when it is given, which must not count as a change.
-        if RunFlags::of_file(self.name, &old) == RunFlags::of_file(self.name, &env) {
+        // A flag that applies by default may be given, missing or in another place, which must not count as a change.
+        let effective = |text: &str| RunFlags::of_file(self.name, text).map(RunFlags::without_implied);
+        if effective(&old) == effective(&env) {
             env = env_with(&words_of(&old, "OPTIONS"));
         }
         if !other.flags.is_empty() {
@@ -293,7 +294,7 @@ impl Service<'_> {
             shares_host: given.share_host,
             grants: &given.grant,
             ignores_lost: given.ignore_lost_balancers,
-            env: if run.takes_hang_default() { with_hang_default(&env) } else { env },
+            env,
             host: self.host_for(&run.instance).await,
             flags,
             variables,

@@ -102,6 +102,15 @@ impl RunFlags {
         self.flags.iter()
     }
 
+    /// Removes `--stop-first` if the other flags imply it.
+    pub(super) fn without_implied(mut self) -> RunFlags {
+        if parse(&self.service, &self.options(), &self.command, "").is_ok_and(|run| run.implies_stop_first())
+        {
+            self.unset("stop-first");
+        }
+        self
+    }
+
     /// Removes the flags that [`RunFlags::completed`] adds again.
     pub(super) fn remove_defaults(&mut self) {
         self.flags.retain(|(flag, value)| flag != "port" || value.as_deref() != Some("auto"));
@@ -173,7 +182,7 @@ impl RunFlags {
     /// Returns the words that all hosts of the service should have in common.
     pub(super) fn common_words(&self) -> Vec<String> {
         let mut common = self.clone();
-        // `install` adds these three by itself.
+        // These three may apply without being given.
         let is_own =
             |flag: &str| OF_ONE_HOST.split(' ').chain(["follow", "port", "stop-first"]).any(|it| it == flag);
         common.flags.retain(|(flag, _)| !is_own(flag));

@@ -13,6 +13,9 @@ use crate::config::service_files::user_part;
 use crate::system::changes::Changes;
 use crate::system::units;
 
+/// The exit code of a supervisor that has ended a copy with SIGKILL.
+const KILLED: &str = "137";
+
 #[derive(Debug, Args)]
 pub struct Uninstall {
     /// Service name.
@@ -101,7 +104,14 @@ impl Service<'_> {
     /// Drains and stops the unit, also for later boots.
     pub(super) async fn disable(&self, session: &Session<'_>) -> Result<(), CliError> {
         Box::pin(self.keep_volumes()).await?;
+        let was_active = units::is_active(&self.unit).await;
         units::control(session, "stop", &self.unit).await?;
+        if was_active && self.property("ExecMainStatus").await == KILLED {
+            let unit = &self.unit;
+            session.log(&format!(
+                "warning: killed a copy that outlasted --grace; `journalctl -u {unit}` names it"
+            ));
+        }
         units::control(session, "disable", &self.unit).await?;
         let _ = units::systemctl(&["reset-failed", &self.unit]).await; // fails if the unit had not failed
         Ok(())

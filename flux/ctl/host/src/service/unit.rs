@@ -185,7 +185,7 @@ impl Service<'_> {
         }
         let cannot_keep = match restarts {
             true => Some("this change restarts the unit"),
-            false => files.flags.has("stop-first").then_some("--stop-first stops them"),
+            false => files.flags.check()?.stops_first().then_some("--stop-first stops them"),
         };
         let objection =
             async || balancers::silent(session).await.and_then(|lost| lost.objection(cannot_keep));
@@ -205,7 +205,9 @@ impl Service<'_> {
             && matches!(running::look(&self.unit, "registryctl").await, Ok(State::Outdated));
         // A supervisor that waits for its address takes no requests.
         let changes_nat = self.flags().is_some_and(|old| old.nat != flags.has("nat"));
-        let needs_restart = has_adopted || changes_nat || is_outdated && flags.is_newer_than_0_1_3();
+        // A supervisor of an earlier release would run two copies on the same files.
+        let needs_current = flags.is_newer_than_0_1_3() || flags.check()?.implies_stop_first();
+        let needs_restart = has_adopted || changes_nat || is_outdated && needs_current;
         Ok(flags.is_replaceable() && !needs_restart)
     }
 

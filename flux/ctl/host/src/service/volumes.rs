@@ -2,7 +2,7 @@
 
 use flux_session::host::layout;
 use flux_session::{CliError, Session};
-use flux_supervisor::{Containers, NO_VOLUME_WARNING, Run, SharedVolume, shared_volumes, volume_prefix};
+use flux_supervisor::{Containers, Run, SharedVolume, shared_volumes, volume_prefix};
 
 use super::Service;
 use crate::servers::running::{self, State};
@@ -12,36 +12,17 @@ use crate::system::units;
 pub(super) const CONFLICT_REMEDY: &str =
     "mount it with `:ro` in one of them, or add --share-volumes if both may write to it at once";
 
-/// Adds `--stop-first` if the copies would otherwise share a volume. `old` has the flags of the present installation.
-pub(super) fn decide_overlap(
-    session: &Session<'_>,
-    flags: &mut RunFlags,
-    old: Option<&Run>,
-) -> Result<(), CliError> {
-    let run = Box::new(flags.check()?);
-    if run.expects_data() && run.overlaps() {
-        flags.set("stop-first");
-        session.log("added --stop-first, so that two copies of a database never use its files at once; --overlap turns that off");
-    }
-    let Some(volume) = shared_volumes(&run).into_iter().next() else { return Ok(()) };
-    if run.copies > 1 {
-        let what = format!("the {} copies would all write to {volume}", run.copies);
-        let hint = "if the program allows that, give --overlap; if it only reads there, add `:ro`".to_owned();
-        if !old.is_some_and(|old| old.copies > 1 && shared_volumes(old).contains(&volume)) {
-            return Err(CliError::Usage { what, hint });
-        }
-        session.log(&format!("warning: {what}; {hint}"));
-    }
-    if run.overlaps() && !flags.has("stop-first") {
-        flags.set("stop-first");
-        session.log(&format!(
-            "added --stop-first, so that an old and a new copy never write to {volume} at once; --overlap turns that off"
-        ));
-    }
-    Ok(())
-}
-
 impl Service<'_> {
+    /// Fails if the flags `run` would let two copies or two services write to one volume, unless the `old` flags already do.
+    pub(super) fn require_own_volumes(&self, run: &Run, old: Option<&Run>) -> Result<(), CliError> {
+        run.require_separate_volumes(old)?;
+        let already = old.and_then(|old| self.volume_conflict(old));
+        match self.volume_conflict(run).filter(|conflict| Some(conflict) != already.as_ref()) {
+            Some(what) => Err(CliError::Refused { what, hint: CONFLICT_REMEDY.to_owned() }),
+            None => Ok(()),
+        }
+    }
+
     /// Returns the service's containers. `run` has the flags of its unit.
     pub(super) async fn containers(&self, run: &Run) -> Result<Containers, CliError> {
         let mut environment = Box::pin(self.environment()).await?;
@@ -59,16 +40,32 @@ impl Service<'_> {
         containers.conflict().await.map_or(Ok(()), |conflict| Err(conflict.into_error()))
     }
 
-    /// Fails if the service would start without its data. A supervisor that starts anew only warns, as it must at a boot.
-    pub(super) async fn require_data(&self, session: &Session<'_>, flags: &RunFlags) -> Result<(), CliError> {
+    /// Fails if the service would start without its data, or without a place for it. The supervisor of a unit that starts anew
+    /// only warns, as it must at a boot.
+    pub(super) async fn require_data(
+        &self,
+        session: &Session<'_>,
+        flags: &RunFlags,
+        is_dry_run: bool,
+    ) -> Result<(), CliError> {
         let (next, old) = (Box::new(flags.check()?), self.flags());
-        let with_engine = old.iter().chain([&next]).find(|run| run.image.is_some());
-        let Some(run) = with_engine.filter(|_| self.layout.is_system) else { return Ok(()) };
-        let Ok(containers) = self.containers(run).await else { return Ok(()) };
-        let deploys = Box::pin(session.client.deploys(Some(self.name))).await.map(|answer| answer.value);
-        let recorded =
-            deploys.into_iter().flatten().map(|own| own.current_version).find(|version| !version.is_empty());
-        containers.require_data(session, &next, recorded).await
+        let Some(run) = old.iter().chain([&next]).find(|run| run.image.is_some()) else { return Ok(()) };
+        let mut recorded = None;
+        if self.layout.is_system {
+            let Ok(containers) = self.containers(run).await else { return Ok(()) };
+            let deploys = Box::pin(session.client.deploys(Some(self.name))).await.map(|answer| answer.value);
+            recorded = deploys
+                .into_iter()
+                .flatten()
+                .map(|own| own.current_version)
+                .find(|version| !version.is_empty());
+            containers.require_data(session, &next, recorded.clone()).await?;
+        }
+        if next.image.is_some() && next.expects_data() {
+            let may_pull = self.layout.is_system && !is_dry_run;
+            self.containers(&next).await?.require_volume(session, recorded, may_pull).await?;
+        }
+        Ok(())
     }
 
     /// Describes a volume in which both this service and another of this host can write, unless one of them allows that.
@@ -92,7 +89,7 @@ impl Service<'_> {
         })
     }
 
-    /// Adopts the anonymous volumes that the running supervisor would delete, and returns their paths in the container.
+    /// Records the host names and the anonymous volumes that an outdated supervisor would lose. Returns those volumes' paths.
     pub(super) async fn keep_volumes(&self) -> Result<Vec<String>, CliError> {
         let Some(run) = self.flags().filter(|run| run.image.is_some() && self.layout.is_system) else {
             return Ok(Vec::new());
@@ -100,7 +97,7 @@ impl Service<'_> {
         if matches!(running::look(&self.unit, "registryctl").await, Ok(State::Current | State::Stopped)) {
             return Ok(Vec::new());
         }
-        let adopt = async { self.containers(&run).await?.adopt_volumes().await };
+        let adopt = async { self.containers(&run).await?.adopt().await };
         Box::pin(adopt).await.map(Vec::from_iter).map_err(|error| CliError::Refused {
             what: format!(
                 "cannot keep the volumes of {}, which a stop would delete: {}",
@@ -117,13 +114,7 @@ impl Service<'_> {
     /// Says so if the service has volumes for the paths that its image declares.
     pub(super) async fn mention_volumes(&self, session: &Session<'_>) {
         let Some(run) = self.flags().filter(|run| run.image.is_some()) else { return };
-        if let Some(conflict) = self.volume_conflict(&run) {
-            session.log(&format!("warning: {conflict}; {CONFLICT_REMEDY}"));
-        }
         let Ok(containers) = self.containers(&run).await else { return };
-        if run.expects_data() && matches!(containers.can_keep_data().await, Ok(false)) {
-            session.log(&format!("warning: {NO_VOLUME_WARNING}"));
-        }
         if let Ok(true) = containers.use_volumes().await
             && let Ok(names) = containers.volumes().await
         {

@@ -10,8 +10,8 @@ use tokio::time::{Instant, sleep};
 use super::journal;
 pub(crate) use super::query::query;
 
-/// How long a command waits for an earlier reload.
-const RELOAD_TIMEOUT: Duration = Duration::from_mins(10);
+/// How long a command waits for an earlier reload, which may wait ten minutes for a worker's job.
+const RELOAD_TIMEOUT: Duration = Duration::from_mins(15);
 /// The interval between progress messages.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(3);
 /// The complaint if `systemctl` prints none.

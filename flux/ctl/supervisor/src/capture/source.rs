@@ -1,14 +1,15 @@
 //! Keeps a call waiting at the registry, and responds to the queries of `registryctl logs` that it returns.
 
 use std::convert::Infallible;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use flux_client::internal::retry_pause;
 use flux_session::Session;
-use proto::registry::v1::ServeLogsRequest;
+use flux_session::output::unix_ms;
+use proto::registry::v1::{LogEntry, LogPage, ServeLogsRequest, ServeLogsResponse};
 use tokio::time::{Instant, sleep};
 
-use super::store::Store;
+use super::{Capture, WITHHELD};
 
 /// How long the registry holds a call.
 const HOLD_MS: u32 = 5_000;
@@ -17,22 +18,30 @@ const CALL_GAP: Duration = Duration::from_millis(10);
 /// The pause after a refusal, such as that of an older registry.
 const REFUSAL_GAP: Duration = Duration::from_secs(5);
 
-pub(super) async fn serve(session: &Session<'_>, store: &Store, service: &str, host: &str) -> Infallible {
+pub(super) async fn serve(session: &Session<'_>, capture: &Capture, service: &str, host: &str) -> Infallible {
     let mut idle = ServeLogsRequest::default();
     (idle.service, idle.host, idle.wait_ms) = (service.to_owned(), host.to_owned(), HOLD_MS);
-    idle.id = format!("{:016x}", store.source());
-    let mut next: Option<ServeLogsRequest> = None;
+    idle.id = format!("{:016x}", capture.store.source());
+    let mut query: Option<ServeLogsResponse> = None;
     let mut failures = 0u32;
     loop {
+        // The registry may have restarted with other settings since the last call.
+        let is_known = capture.is_public.get() || learn_authentication(session, capture).await;
+        let mut request = idle.clone();
+        if let Some(query) = query.take().filter(|_| is_known) {
+            request.query_id = query.query_id;
+            request.page = Some(match capture.may_send() {
+                true => capture.store.page(query.position, query.bytes_max as usize),
+                false => withheld(query.position),
+            });
+        }
         let began = Instant::now();
-        let result = session.call(next.take().unwrap_or_else(|| idle.clone())).await;
+        let result = session.call(request).await;
         failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
         let gap = match result {
             Ok(answer) if answer.value.query_id == 0 => CALL_GAP.saturating_sub(began.elapsed()),
             Ok(answer) => {
-                let (query, request) = (answer.value, next.insert(idle.clone()));
-                (request.query_id, request.page) =
-                    (query.query_id, Some(store.page(query.position, query.bytes_max as usize)));
+                query = Some(answer.value);
                 CALL_GAP
             }
             // The registration and the follower log these errors.
@@ -43,4 +52,25 @@ pub(super) async fn serve(session: &Session<'_>, store: &Store, service: &str, h
             sleep(gap).await;
         }
     }
+}
+
+/// Asks whether the registry has tokens, and returns whether it has responded.
+async fn learn_authentication(session: &Session<'_>, capture: &Capture) -> bool {
+    let answer = Box::pin(session.client.whoami()).await;
+    answer.map(|answer| capture.has_tokens.set(answer.value.authentication_enabled)).is_ok()
+}
+
+/// Returns a page that tells a reader once why there is no output.
+fn withheld(position: u64) -> LogPage {
+    let mut page = LogPage::default();
+    page.next = position.max(1);
+    page.end = page.next;
+    if position == 0 {
+        let mut entry = LogEntry::default();
+        entry.at_ms = unix_ms(SystemTime::now());
+        "registryctl".clone_into(&mut entry.copy);
+        WITHHELD.clone_into(&mut entry.text);
+        page.entries.push(entry);
+    }
+    page
 }

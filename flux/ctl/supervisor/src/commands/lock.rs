@@ -33,6 +33,7 @@ use crate::commands::signals::Signals;
 use crate::process::child::{Child, Program, Stopped, exit_code};
 use crate::process::family::Family;
 use crate::process::terminal;
+use crate::settings::grace::Grace;
 use crate::system::sys;
 
 pub(crate) const LOCK_HELP: &str = "Examples:
@@ -261,8 +262,8 @@ async fn supervise(
     };
     let stopped = tokio::select! {
         biased;
-        () = deadline => child.stop(SIGKILL, Duration::ZERO, Vec::new).await,
-        stopped = child.stop(SIGTERM, flags.grace, Vec::new) => stopped,
+        () = deadline => child.stop(SIGKILL, Grace::Fixed(Duration::ZERO), Vec::new).await,
+        stopped = child.stop(SIGTERM, Grace::Fixed(flags.grace), Vec::new) => stopped,
     };
     // After a pause of this process, the command may have finished without the lock.
     if let Some(error) = doubt.or_else(|| guard.lost().now_or_never()) {
@@ -270,7 +271,7 @@ async fn supervise(
     }
     let code = match (exited, stopped) {
         (Some(status), _) | (None, Stopped::Exited(status)) => exit_code(status),
-        (None, Stopped::Killed) => 128 + SIGKILL as u8,
+        (None, Stopped::Killed(_)) => 128 + SIGKILL as u8,
     };
     if code == 0 { Ok(()) } else { Err(CliError::Exit(code)) }
 }

@@ -10,7 +10,7 @@ use nix::sys::signal::Signal;
 use tokio::sync::mpsc;
 
 use crate::commands::signals::Signals;
-use crate::container::{self, shared_volumes};
+use crate::container;
 use crate::copy::local;
 use crate::event_loop;
 use crate::event_loop::control;
@@ -119,7 +119,7 @@ async fn supervise(
         match next.filter(|_| !session.stop.is_cancelled()) {
             Some(new) => name = new,
             None => {
-                family.capture.flush(session, flags.grace).await;
+                family.capture.flush(session, flags.short_grace()).await;
                 return result;
             }
         }
@@ -148,12 +148,8 @@ pub fn preview<'a>(
 
 fn warn_about_flags(session: &Session<'_>, flags: &Run) {
     let of_image = flags.image.iter().flat_map(|_| container::unused_flags(flags));
-    flags.unused().into_iter().chain(of_image).for_each(|text| session.log(&format!("warning: {text}")));
-    if let Some(volume) = shared_volumes(flags).first().filter(|_| flags.overlaps()) {
-        session.log(&format!(
-            "warning: during a deploy or restart, two copies write to {volume}; give --stop-first, or --overlap if two copies of the program may use the same files"
-        ));
-    }
+    let unused = flags.unused(flags.stops_first()).into_iter().chain(of_image);
+    unused.for_each(|text| session.log(&format!("warning: {text}")));
 }
 
 /// Keeps systemd waiting during the stop. Each of its steps has a limit, but only the registry knows that of the drain.

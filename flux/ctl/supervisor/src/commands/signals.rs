@@ -1,4 +1,4 @@
-//! What `run` does on each signal apart from SIGTERM and SIGINT. None of them ends it without a drain.
+//! What `run` does on each signal apart from SIGTERM and the first SIGINT. None of them ends it without a drain.
 
 use std::io;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use futures_util::stream::{self, BoxStream, SelectAll, StreamExt};
 use nix::sys::signal::Signal::{self, *};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::event_loop::control::Request;
 use crate::process::family::Family;
@@ -27,6 +27,9 @@ const CLOSE_WAIT: Duration = Duration::from_millis(200);
 /// After this long without a terminal and without a signal, the next SIGHUP is no longer the result of its closing.
 const DETACH_TIME: Duration = Duration::from_secs(1);
 
+/// A launcher may pass on the SIGINT that the terminal has also sent, so only a later one counts as a second Ctrl-C.
+const ECHO_TIME: Duration = Duration::from_secs(1);
+
 pub(crate) struct Signals {
     received: SelectAll<BoxStream<'static, Signal>>,
     has_terminal: bool,
@@ -39,7 +42,7 @@ impl Signals {
         let has_terminal = terminal::is_present();
         let mut handled = vec![SIGHUP];
         if owns_process {
-            handled.extend(FORWARDED.into_iter().chain([SIGTSTP]));
+            handled.extend(FORWARDED.into_iter().chain([SIGTSTP, SIGINT]));
             handled.extend(FORWARDED_WITHOUT_TERMINAL.into_iter().filter(|_| !has_terminal));
         }
         let mut received = SelectAll::new();
@@ -54,8 +57,14 @@ impl Signals {
     }
 
     pub async fn handle(mut self, session: &Session<'_>, family: &Family, reloads: &mpsc::Sender<Request>) {
+        let mut first_interrupt = None;
         while let Some(signal) = self.next().await {
             match signal {
+                SIGINT => {
+                    if first_interrupt.get_or_insert_with(Instant::now).elapsed() >= ECHO_TIME {
+                        family.hurry.cancel();
+                    }
+                }
                 SIGHUP if self.has_terminal && is_terminal_closing().await => {
                     if !self.is_under_nohup && !session.stop.is_cancelled() {
                         session.log("stopping, because the terminal was closed");

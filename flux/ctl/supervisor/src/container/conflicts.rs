@@ -4,13 +4,15 @@ use flux_session::CliError;
 
 use super::engine::{CALL_TIMEOUT, Engine};
 use super::inspect::Inspected;
-use super::mounts::{SharedVolume, normalised, shared_volumes};
-use super::words::Words;
+use super::ledger::Ledger;
+use super::volumes;
 use crate::settings::flags::Run;
+use crate::settings::mounts::{SharedVolume, normalised, shared_volumes};
+use crate::settings::words::Words;
 
 /// A reason not to start a service's containers.
 pub enum Conflict {
-    /// A running container that flux has not started can write to a volume or a directory of the service. Two database
+    /// A running container of another tool or service can write to a volume or a directory of the service. Two database
     /// servers on one directory lose data.
     Writer {
         /// The container's name.
@@ -41,10 +43,15 @@ impl Conflict {
 }
 
 /// Returns `None` also if the engine does not answer, which the start of a container then reports.
-pub(super) async fn find(engine: &Engine, words: &Words) -> Option<Conflict> {
+pub(super) async fn find(engine: &Engine, words: &Words, ledger: &Ledger) -> Option<Conflict> {
+    let is_foreign = |container: &Inspected, volume: &str| match container.label("flux.run") {
+        None => true,
+        // The service that came second has needed --share-volumes, which must not stop the first.
+        label => !engine.owns(label) && !ledger.has_served_with(volume),
+    };
     match Box::pin(internal_network(engine, words)).await {
         Some(name) => Some(Conflict::InternalNetwork(name)),
-        None => Box::pin(writer(engine)).await,
+        None => Box::pin(writer(engine, is_foreign)).await,
     }
 }
 
@@ -75,21 +82,30 @@ pub(super) fn exclusive_volumes(flags: &Run) -> Vec<String> {
     shared_volumes(flags).into_iter().filter_map(name).filter(|_| !flags.share_volumes).collect()
 }
 
-async fn writer(engine: &Engine) -> Option<Conflict> {
+/// Returns a container of another `run` of this service that writes to one of its volumes. Call it while no own copy runs.
+pub(super) async fn twin(engine: &Engine, words: &Words) -> Option<Conflict> {
+    let is_twin = |container: &Inspected, _: &str| {
+        engine.owns(container.label("flux.run")) && !volumes::is_command(container, words)
+    };
+    Box::pin(writer(engine, is_twin)).await
+}
+
+/// Returns a running container that `counts`, and can write to one of the service's volumes.
+async fn writer(engine: &Engine, counts: impl Fn(&Inspected, &str) -> bool) -> Option<Conflict> {
     let own = exclusive_volumes(&engine.launch.flags);
     if own.is_empty() {
         return None;
     }
     let names = engine.call(["ps", "--format", "{{.Names}}"], CALL_TIMEOUT).await.ok()?;
     let running = Inspected::all(engine, &Vec::from_iter(names.split_whitespace())).await.ok()?;
-    running.iter().filter(|it| it.label("flux.run").is_none()).find_map(|container| {
+    running.iter().find_map(|container| {
         let is_written = |volume: &&String| {
             let mut written = container.mounts.iter().filter(|mount| mount.is_writable);
             written.any(|mount| {
                 mount.name == **volume || volume.starts_with('/') && mount.source == normalised(volume)
             })
         };
-        let volume = own.iter().find(is_written)?.clone();
+        let volume = own.iter().filter(|volume| counts(container, volume)).find(is_written)?.clone();
         Some(Conflict::Writer { container: container.name().to_owned(), volume })
     })
 }

@@ -11,14 +11,15 @@ use futures_util::future::LocalBoxFuture;
 use super::conflicts::{self, Conflict};
 use super::data::Storage;
 use super::engine::Engine;
+use super::host_names;
 use super::image::Image;
 use super::inspect::Inspected;
 use super::ledger::Ledger;
-use super::volumes::{self, USER_LABEL};
-use super::words::Words;
+use super::volumes::{self, COMMAND, USER_LABEL};
 use crate::process::family::Family;
 use crate::settings::flags::Run;
 use crate::settings::launch::Launch;
+use crate::settings::words::Words;
 use crate::state::files;
 
 /// Access to a service's containers and volumes from outside its supervisor.
@@ -33,15 +34,14 @@ impl Containers {
         Ok(Containers(Engine::new(&Rc::new(family), &Rc::new(launch))))
     }
 
-    /// Keeps a supervisor of 0.1.3 or earlier from deleting its containers' anonymous volumes, and returns their paths.
-    pub fn adopt_volumes(&self) -> LocalBoxFuture<'_, Result<BTreeSet<String>, CliError>> {
+    /// Records the host names and the anonymous volumes that a supervisor of an earlier release would lose with its
+    /// containers. Returns the paths of those volumes.
+    pub fn adopt(&self) -> LocalBoxFuture<'_, Result<BTreeSet<String>, CliError>> {
         Box::pin(async move {
             let names = self.0.containers().await?;
-            Box::pin(volumes::adopt(
-                &self.0,
-                &names.split_whitespace().map(|name| (name, None)).collect::<Vec<_>>(),
-            ))
-            .await
+            let containers = Vec::from_iter(names.split_whitespace().map(|name| (name, None)));
+            let paths = Box::pin(volumes::adopt(&self.0, &containers)).await?;
+            Box::pin(host_names::adopt(&self.0, &containers)).await.map(|()| paths)
         })
     }
 
@@ -49,7 +49,8 @@ impl Containers {
     pub fn conflict(&self) -> LocalBoxFuture<'_, Option<Conflict>> {
         Box::pin(async move {
             let flags = &self.0.launch.flags;
-            conflicts::find(&self.0, &Words::of(flags, &flags.instance.version).ok()?).await
+            let words = Words::of(flags, &flags.instance.version).ok()?;
+            conflicts::find(&self.0, &words, &Ledger::read(&self.0.launch).await).await
         })
     }
 
@@ -79,6 +80,29 @@ impl Containers {
         })
     }
 
+    /// Fails if the service looks like a database, and its containers would have no volume. It passes if the image is missing
+    /// and it `may_pull` none, or if no version is known yet. The supervisor then checks the image at the first deploy.
+    pub fn require_volume<'a>(
+        &'a self,
+        session: &'a Session<'_>,
+        recorded: Option<String>,
+        may_pull: bool,
+    ) -> LocalBoxFuture<'a, Result<(), CliError>> {
+        Box::pin(async move {
+            let Engine { family, launch, .. } = &self.0;
+            let version = recorded.filter(|_| launch.flags.follow).or_else(|| launch.next_version().ok());
+            let Ok(mut image) = Image::new(family, launch, &version.unwrap_or_default()) else {
+                return Ok(());
+            };
+            // The flags may have a volume, and only otherwise does the image matter.
+            if image.require_volume().is_ok() || !may_pull && !image.is_present().await {
+                return Ok(());
+            }
+            Box::pin(image.obtain(session, Cause::Start, None)).await?;
+            image.require_volume()
+        })
+    }
+
     /// Returns the names of the volumes that the service keeps for its image's paths.
     pub fn volumes(&self) -> LocalBoxFuture<'_, Result<Vec<String>, CliError>> {
         Box::pin(async move { Box::pin(volumes::list(&self.0)).await })
@@ -91,7 +115,13 @@ impl Containers {
 
     /// Returns whether a container mounts those volumes.
     pub fn use_volumes(&self) -> LocalBoxFuture<'_, Result<bool, CliError>> {
-        Box::pin(async move { Ok(self.inspect().await?.iter().any(|it| it.label(USER_LABEL).is_some())) })
+        Box::pin(async move {
+            Ok(self
+                .inspect()
+                .await?
+                .iter()
+                .any(|it| it.label(USER_LABEL).is_some_and(|user| user != COMMAND)))
+        })
     }
 
     /// Returns whether each container has a mount to which it can write.

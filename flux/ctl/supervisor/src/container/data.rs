@@ -8,11 +8,11 @@ use serde::{Deserialize, Serialize};
 
 use super::engine::{CALL_TIMEOUT, Engine};
 use super::inspect::Inspected;
-use super::mounts::{Source, normalised, written};
 use super::volumes::{self, volume_prefix};
-use super::words::Words;
 use crate::settings::flags::Run;
 use crate::settings::launch::Launch;
+use crate::settings::mounts::{Source, normalised, written};
+use crate::settings::words::Words;
 
 /// Where the copies of one release keep their data.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use flux_input::file::{self, Streams};
 use tempfile::NamedTempFile;
 
-use super::words::Words;
 use crate::settings::launch::Launch;
 use crate::settings::variables::Variables;
+use crate::settings::words::Words;
 
 /// The engines fail on a line of 64 KiB.
 const LINE_BYTES_MAX: usize = 60_000;

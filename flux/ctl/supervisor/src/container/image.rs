@@ -17,12 +17,13 @@ use super::conflicts::{self, Conflict};
 use super::data::{Storage, Unused};
 use super::engine::{CALL_TIMEOUT, Engine};
 use super::ledger::{Entry, Ledger};
-use super::mounts::{Mount, Source};
 use super::volumes;
-use super::words::Words;
 use crate::process::family::Family;
 use crate::settings::flags::Pull;
+use crate::settings::grace::Grace;
 use crate::settings::launch::Launch;
+use crate::settings::mounts::{Mount, Source, written};
+use crate::settings::words::Words;
 use crate::state::inheritance;
 
 /// How long one attempt to pull may take.
@@ -189,15 +190,32 @@ impl Image {
             || self.words.volumes_from().next().is_some()
     }
 
-    /// Returns the engine's arguments that send a container the stop signal, and SIGKILL after `--grace`.
-    pub(super) fn stopping(&self, name: &str) -> [String; 4] {
-        let seconds = self.engine.launch.flags.grace.as_millis().div_ceil(1_000).to_string();
-        ["stop", "-t", &seconds, name].map(String::from)
+    /// Returns whether its containers hold data, and never run beside the one that replaces them.
+    pub fn owns_data(&self) -> bool {
+        let flags = &self.engine.launch.flags;
+        self.has_volumes() && !flags.overlap || self.holds_data() && !flags.overlaps()
     }
 
-    /// Stops the container `name`. Fails if it does not exist.
-    pub(super) async fn stop(&self, name: &str) -> io::Result<()> {
-        self.engine.call(self.stopping(name), self.engine.launch.flags.grace + CALL_TIMEOUT).await.map(drop)
+    /// Fails if the program [looks like a database](crate::Run::expects_data), and has nowhere to keep its data.
+    pub fn require_volume(&self) -> Result<(), CliError> {
+        let has_volume = self.has_volumes()
+            || !written(&self.words).is_empty()
+            || self.words.volumes_from().any(|(_, is_read_only)| !is_read_only);
+        if has_volume || !self.engine.launch.flags.expects_data() {
+            return Ok(());
+        }
+        // A deploy reports no separate hint.
+        let what = "the container has --tcp-port and no volume, so each restart deletes what it has stored; give `install` or `run` \
+                    its data directory with `-- --volume PATH`, or --overlap if it stores nothing";
+        Err(CliError::Usage { what: what.to_owned(), hint: String::new() })
+    }
+
+    pub(super) fn grace(&self) -> Grace {
+        self.engine.launch.flags.grace(self.owns_data())
+    }
+
+    pub(super) async fn is_present(&self) -> bool {
+        self.inspect(&self.entry.name).await.is_some()
     }
 
     /// Returns the engine's arguments that kill and remove a container.
@@ -248,7 +266,7 @@ impl Image {
         self.has_unlimited_log = (is_repeated || matches!(given.or(default), Some("json-file" | "k8s-file")))
             && !self.words.values(&["--log-opt"]).any(|it| it.starts_with("max-size"));
         let (ledger, note) = (Ledger::read(&self.engine.launch).await, &mut None);
-        if let Some(conflict) = Box::pin(conflicts::find(&self.engine, &self.words)).await {
+        if let Some(conflict) = Box::pin(conflicts::find(&self.engine, &self.words, &ledger)).await {
             // A service that has served with the volume is not kept down, or in a bad release. `doctor` names the conflict.
             let must_start = matches!(cause, Cause::Start | Cause::Rollback | Cause::Revert(_))
                 && matches!(&conflict, Conflict::Writer { volume, .. } if ledger.has_served_with(volume));

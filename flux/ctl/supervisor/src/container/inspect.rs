@@ -10,6 +10,7 @@ use super::engine::{CALL_TIMEOUT, Engine};
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct Inspected {
+    pub id: String,
     name: String,
     /// The image's id.
     pub image: String,
@@ -51,6 +52,9 @@ struct Binding {
 struct Config {
     labels: Option<BTreeMap<String, String>>,
     env: Option<Vec<String>>,
+    hostname: String,
+    /// Podman 4 prints a number.
+    stop_signal: serde_json::Value,
 }
 
 impl Inspected {
@@ -75,6 +79,24 @@ impl Inspected {
 
     pub fn name(&self) -> &str {
         self.name.trim_start_matches('/')
+    }
+
+    pub fn host_name(&self) -> &str {
+        &self.config.hostname
+    }
+
+    /// By default, the engines name a container's host after the start of its id.
+    pub fn has_random_host_name(&self) -> bool {
+        self.id.get(..12) == Some(self.host_name())
+    }
+
+    /// Returns the signal that the image or the flags have set, as a name or a number.
+    pub fn stop_signal(&self) -> Option<String> {
+        match &self.config.stop_signal {
+            serde_json::Value::String(name) if !name.is_empty() => Some(name.clone()),
+            serde_json::Value::Number(number) => Some(number.to_string()),
+            _ => None,
+        }
     }
 
     pub fn label(&self, key: &str) -> Option<&str> {

@@ -5,18 +5,16 @@
 //! `SERVICE.volumes` lists it, and a container that never starts keeps the old supervisor from deleting it.
 
 use std::collections::BTreeSet;
-use std::{fs, io};
+use std::fs;
 
-use flux_input::file::{self, Streams};
-use flux_input::output::Replacement;
 use flux_session::CliError;
 use serde::{Deserialize, Serialize};
 
 use super::engine::{CALL_TIMEOUT, Engine};
 use super::inspect::Inspected;
-use super::mounts::{Source, normalised};
-use super::words::Words;
 use crate::settings::launch::Launch;
+use crate::settings::mounts::{Source, normalised};
+use crate::settings::words::Words;
 use crate::state::files;
 
 /// Marks the containers that mount the service's volumes, as `copy` or `command`.
@@ -25,6 +23,9 @@ pub(super) const COMMAND: &str = "command";
 
 /// Marks the containers that keep adopted volumes. Its value is the [`prefix`] of the service.
 const KEEPER_LABEL: &str = "flux.keeps";
+
+const FILE: &str = "volumes";
+const CONTENTS: &str = "the names of the service's volumes";
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Adopted {
@@ -101,9 +102,7 @@ pub(super) async fn adopt(
     let words = Words::of(&launch.flags, "")?;
     let is_given = |name: &str| words.mounts().iter().any(|it| it.source == Source::Lasting(name.to_owned()));
     let mut old = Inspected::all(engine, &Vec::from_iter(containers.iter().map(|(name, _)| *name))).await?;
-    // The container of `exec` has --rm, and the service's own only if the user has given it.
-    let has_rm = words.flags.iter().any(|word| word.to_string_lossy().starts_with("--rm"));
-    old.retain(|it| it.label(USER_LABEL).is_none() && (has_rm || !it.host_config.auto_remove));
+    old.retain(|it| it.label(USER_LABEL).is_none() && !is_command(it, &words));
     for container in &mut old {
         container.mounts.retain(|mount| mount.is_anonymous() && !is_given(&mount.name));
     }
@@ -123,10 +122,25 @@ pub(super) async fn adopt(
             adopted.push(Adopted { slot, target, name: mount.name });
         }
     }
-    write(launch, &adopted).map_err(|error| {
-        CliError::Other(format!("cannot record the service's volumes: {error}; see --state-dir"))
-    })?;
+    files::write_lasting(launch, FILE, CONTENTS, &adopted)?;
     Ok(targets)
+}
+
+/// Returns whether `container` is known to run a single command. The service's own have these `words`.
+pub(super) fn is_command(container: &Inspected, words: &Words) -> bool {
+    // The container of `exec` has --rm, and the service's own only if the user has given it.
+    let has_rm = words.flags.iter().any(|word| word.to_string_lossy().starts_with("--rm"));
+    container.label(USER_LABEL) == Some(COMMAND) || container.host_config.auto_remove && !has_rm
+}
+
+/// Returns the slot whose volumes `container` has.
+pub(super) fn slot_of(launch: &Launch, container: &Inspected) -> Result<Option<u32>, CliError> {
+    let (adopted, prefix) = (read(launch)?, prefix(launch));
+    let slot = |name: &str| match name.strip_prefix(&prefix) {
+        Some(rest) => rest.split('.').next()?.parse::<u32>().ok()?.checked_sub(1),
+        None => adopted.iter().find(|volume| volume.name == name).map(|volume| volume.slot),
+    };
+    Ok(container.mounts.iter().find_map(|mount| slot(&mount.name)))
 }
 
 /// Gives each slot the container that is `known` to have it, that has its port, that has its `adopted` volumes, or else
@@ -192,31 +206,14 @@ pub(super) async fn delete(engine: &Engine) -> Result<Vec<String>, CliError> {
     for name in &names {
         engine.require(["volume", "rm", name]).await?;
     }
-    if let Some(path) = files::path(&engine.launch, "volumes").filter(|_| !names.is_empty()) {
+    if let Some(path) = files::path(&engine.launch, FILE).filter(|_| !names.is_empty()) {
         let _ = fs::remove_file(path); // most services have none
     }
     Ok(names)
 }
 
-/// A damaged file is an error, because the service would otherwise start with empty volumes.
 pub(super) fn read(launch: &Launch) -> Result<Vec<Adopted>, CliError> {
-    let Some(path) = files::path(launch, "volumes") else { return Ok(Vec::new()) };
-    match file::read(&path, 1, Streams::Refuse).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        result => result.map_err(|error| {
-            CliError::Other(format!(
-                "cannot read {}, which names the service's volumes: {error}",
-                path.display()
-            ))
-        }),
-    }
-}
-
-fn write(launch: &Launch, adopted: &[Adopted]) -> io::Result<()> {
-    let path =
-        files::path(launch, "volumes").ok_or_else(|| io::Error::other("there is no state directory"))?;
-    fs::create_dir_all(path.parent().unwrap_or(&path))?;
-    Replacement::prepare(&path, 0o644)?.commit(&serde_json::to_vec(adopted)?)
+    files::read_lasting(launch, FILE, CONTENTS)
 }
 
 /// Returns the start of the names of a service's volumes. No other service's names have it.

@@ -28,9 +28,11 @@ pub(crate) enum Event {
     Ready(Option<flux_client::Status>),
     /// A drained copy waits for lost balancers.
     Kept(String),
+    /// A hung copy has drained, and is left running in case it is only busy.
+    Spared,
     /// A sentence for the result of the deploy.
     Note(String),
-    /// A sentence about the requests that a stop cuts, for the result of the deploy or the reload.
+    /// A sentence about the requests or the work that a stop cuts, for the result of the deploy or the reload.
     Cut(String),
     /// The balancers have cut this number of requests to end the drain. They tell a deploy themselves.
     CutByBalancers(u32),

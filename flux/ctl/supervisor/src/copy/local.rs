@@ -54,8 +54,10 @@ impl Program for Running {
         Box::pin(Running::wait(self))
     }
 
-    fn stop<'a>(&'a self, instance: Option<&'a Instance>) -> LocalBoxFuture<'a, Stopped> {
-        Box::pin(Running::stop(self, move || instance.map(listener::sockets).unwrap_or_default()))
+    fn stop<'a>(&'a self, instance: Option<&'a Instance>, is_exclusive: bool) -> LocalBoxFuture<'a, Stopped> {
+        Box::pin(Running::stop(self, is_exclusive, move || {
+            instance.map(listener::sockets).unwrap_or_default()
+        }))
     }
 
     fn clean_up(&self) -> LocalBoxFuture<'_, ()> {

@@ -68,8 +68,9 @@ pub trait Program: Any {
     /// Waits until it exits. It is cancel-safe, and can be called again.
     fn wait(&self) -> LocalBoxFuture<'_, ExitStatus>;
 
-    /// Sends the stop signal, and SIGKILL after `--grace`. `instance` has its address, if it has one.
-    fn stop<'a>(&'a self, instance: Option<&'a Instance>) -> LocalBoxFuture<'a, Stopped>;
+    /// Sends the stop signal, and SIGKILL after its grace period. `instance` has its address, if it has one.
+    /// `is_exclusive` is set if its successor cannot start before it has stopped.
+    fn stop<'a>(&'a self, instance: Option<&'a Instance>, is_exclusive: bool) -> LocalBoxFuture<'a, Stopped>;
 
     /// Stops what it has left behind at its exit.
     fn clean_up(&self) -> LocalBoxFuture<'_, ()>;

@@ -3,13 +3,15 @@
 mod instance;
 mod kept;
 mod server;
+mod spared;
 
 use std::convert::Infallible;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::rc::Rc;
+use std::time::Duration;
 
-use flux_plan::{Failure, Role, Start};
+use flux_plan::{Dismissal, Failure, Role, Start};
 use flux_session::CliError;
 use futures_util::future::{LocalBoxFuture, OptionFuture};
 use nix::sys::signal::Signal;
@@ -17,7 +19,7 @@ use nix::unistd::Pid;
 use prost::Message;
 use proto::registry::v1 as wire;
 use tokio::sync::mpsc::UnboundedReceiver;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use self::server::Server;
@@ -28,11 +30,15 @@ use crate::copy::registration::{Cut, Drain};
 use crate::copy::running::Running;
 use crate::process::child::{Stopped, describe, exit_code};
 use crate::release::Release;
+use crate::settings::grace::Grace;
 use crate::state::inheritance;
 use crate::state::slot::Slot;
 
 const IN_BACKGROUND: &str = "went into the background, where it cannot be supervised; start it in the foreground, as \
                              with nginx -g 'daemon off;', or without --daemon or --detach";
+
+/// How long a stop may take before the log says what it waits for.
+const QUIET_STOP_TIME: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Order {
@@ -40,7 +46,7 @@ pub(crate) enum Order {
     Stop(Drain),
     /// Serve again, unless the drain is over.
     Resume,
-    /// Do not keep the copy running for a lost balancer.
+    /// Do not keep the copy running for a lost balancer, or in case it is only busy.
     Release,
 }
 
@@ -161,8 +167,8 @@ impl<'a, 's> Replica<'a, 's> {
                 End::Ordered(Some(Order::Stop(drain))) => (None, drain),
                 End::Ordered(_) => (None, Drain::default()),
             };
-            if let Some(Server { entry, .. }) = server.as_deref_mut() {
-                let released = CancellationToken::new();
+            if let Some(server) = server.as_deref_mut() {
+                let (entry, began, released) = (&mut server.entry, Instant::now(), CancellationToken::new());
                 let resumed = async {
                     while let Some(order) = orders.recv().await.filter(|it| *it != Order::Resume) {
                         if order == Order::Release {
@@ -188,8 +194,12 @@ impl<'a, 's> Replica<'a, 's> {
                     }
                     Err(status) => return failure.unwrap_or(Box::pin(self.clean_up(copy, status)).await),
                 }
+                if drain.dismissal == Some(Dismissal::Hung) && !drain.blocks_slot && !released.is_cancelled()
+                {
+                    Box::pin(spared::wait(self, server, &**running, began, &mut orders)).await;
+                }
             }
-            return failure.unwrap_or(Box::pin(self.stop(copy)).await);
+            return failure.unwrap_or(Box::pin(self.stop(copy, drain.blocks_slot)).await);
         }
     }
 
@@ -238,19 +248,33 @@ impl<'a, 's> Replica<'a, 's> {
     }
 
     /// Stops and deregisters a drained program. Returns its exit code, which is 0 if the stop signal ends it.
-    async fn stop(&self, copy: Started<'_, '_>) -> u8 {
+    async fn stop(&self, copy: Started<'_, '_>, is_exclusive: bool) -> u8 {
         let (Started { name, running, server, .. }, flags) = (copy, &self.release.launch.flags);
         let (session, signal) = (self.context.session, flags.stop_signal());
-        let code = match running.stop(server.as_ref().map(|server| &server.entry.instance)).await {
+        let explain = async {
+            sleep(QUIET_STOP_TIME).await;
+            if flags.grace(is_exclusive) == Grace::Job {
+                let limit = humantime::format_duration(Grace::Job.longest());
+                let is_by_hand = session.stop.is_cancelled() && !self.release.launch.is_installed();
+                let hint = if is_by_hand { "; a second Ctrl-C shortens the wait" } else { "" };
+                session.log(&format!("{name}: waiting up to {limit} (--grace) for its job{hint}"));
+            }
+            std::future::pending::<Infallible>().await
+        };
+        let stopped = tokio::select! {
+            biased;
+            stopped = running.stop(server.as_ref().map(|server| &server.entry.instance), is_exclusive) => stopped,
+            never = explain => match never {},
+        };
+        let code = match stopped {
             Stopped::Exited(status) if status.signal() == Some(signal as i32) => 0,
             // Shells and Java report the signal as an exit code.
             Stopped::Exited(status) if status.code() == Some(128 + signal as i32) => 0,
             Stopped::Exited(status) => exit_code(status),
-            Stopped::Killed => {
-                let what =
-                    format!("still running {} after {signal}", humantime::format_duration(flags.grace));
+            Stopped::Killed(time) => {
+                let what = format!("still running {} after {signal}", humantime::format_duration(time));
                 session.log(&format!("{name}: warning: killed the process, which was {what}"));
-                self.context.send(Event::Note(format!("killed {name}, which was {what} (--grace)")));
+                self.context.send(Event::Cut(format!("killed {name}, which was {what} (--grace)")));
                 128 + Signal::SIGKILL as u8
             }
         };

@@ -10,9 +10,9 @@ use std::time::Duration;
 
 use flux_session::flags::credentials;
 use flux_session::{CliError, Session};
-use nix::sys::signal::{Signal, kill};
+use nix::sys::signal::Signal;
 use nix::unistd::Pid;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{sleep, timeout};
 
 use crate::capture::{self, Secrets};
 use crate::container::{Container, Job};
@@ -20,6 +20,7 @@ use crate::copy::machine::Purpose;
 use crate::process::child::{Child, Program, Stopped};
 use crate::process::family::Family;
 use crate::release::Release;
+use crate::settings::grace::Grace;
 use crate::settings::launch::VERSION_VARIABLE;
 use crate::settings::port;
 use crate::state::inheritance;
@@ -47,6 +48,8 @@ struct Origin {
     release: Release,
     name: String,
     removal: Vec<OsString>,
+    /// Whether it is a copy, and not a single command.
+    is_copy: bool,
 }
 
 impl Running {
@@ -90,8 +93,13 @@ impl Running {
         };
         variables.extend(flags.follow.then(|| (VERSION_VARIABLE, release.version.as_str().into())));
         let removal = container.as_ref().map(Container::removal).unwrap_or_default();
-        let origin =
-            Origin { family: family.clone(), release: release.clone(), name: name.to_owned(), removal };
+        let origin = Origin {
+            family: family.clone(),
+            release: release.clone(),
+            name: name.to_owned(),
+            removal,
+            is_copy: matches!(purpose, Purpose::Copy(..)),
+        };
         let child = Running::spawn(&origin, &command, variables).map_err(|error| CliError::NotStarted {
             what: format!("cannot start {:?}: {error}; check the command after `--`", command[0]),
             is_missing: error.kind() == io::ErrorKind::NotFound,
@@ -114,8 +122,13 @@ impl Running {
         let container = container.map(|(image, saved)| Container::adopt(image, saved)).transpose()?;
         let child = Child::adopt(family, &saved.child, container.is_some())?;
         let removal = container.as_ref().map(Container::removal).unwrap_or_default();
-        let origin =
-            Origin { family: family.clone(), release: release.clone(), name: saved.name.clone(), removal };
+        let origin = Origin {
+            family: family.clone(),
+            release: release.clone(),
+            name: saved.name.clone(),
+            removal,
+            is_copy: true,
+        };
         Ok(Running { child: RefCell::new(Rc::new(child)), container, origin })
     }
 
@@ -162,7 +175,7 @@ impl Running {
             // With live-restore, a restart of Docker ends the command but not the container.
             let Some(process) = container.process().await else { return status };
             tokio::select! {
-                () = exit_of(&process) => return if status.success() { ExitStatus::from_raw(ENGINE_FAILED << 8) } else { status },
+                () = process.exit() => return if status.success() { ExitStatus::from_raw(ENGINE_FAILED << 8) } else { status },
                 () = Box::pin(self.attach(container)) => {}
             }
         }
@@ -181,7 +194,7 @@ impl Running {
             sleep(ATTACH_PAUSE).await;
             if container.is_known().await {
                 // Otherwise dropping it would remove the container.
-                self.child().stop(Signal::SIGTERM, ENGINE_EXIT_WAIT, Vec::new).await;
+                self.child().stop(Signal::SIGTERM, Grace::Fixed(ENGINE_EXIT_WAIT), Vec::new).await;
                 if let Ok(child) = Running::spawn(&self.origin, &container.attachment(), Vec::new()) {
                     self.child.replace(Rc::new(child));
                     return;
@@ -198,42 +211,49 @@ impl Running {
     /// Stops what a program that has exited has left behind.
     pub async fn clean_up(&self) {
         let flags = &self.origin.release.launch.flags;
-        self.child().stop(flags.stop_signal(), flags.grace, Vec::new).await;
+        // The next copy waits for this, and what a crashed worker has left behind has no job to finish.
+        let grace = match self.grace(false) {
+            Grace::Job => Grace::Fixed(flags.short_grace()),
+            other => other,
+        };
+        self.child().stop(flags.stop_signal(), grace, Vec::new).await;
         if let Some(container) = &self.container {
-            Box::pin(container.clean_up()).await;
+            Box::pin(container.clean_up(grace)).await;
         }
     }
 
-    /// Sends the stop signal, and SIGKILL after `--grace`. `listeners` returns the inodes of the program's listeners.
-    pub async fn stop(&self, listeners: impl Fn() -> Vec<u64>) -> Stopped {
+    fn grace(&self, is_exclusive: bool) -> Grace {
+        let Release { launch, image, .. } = &self.origin.release;
+        match self.origin.is_copy {
+            true => launch.flags.grace(is_exclusive || image.as_ref().is_some_and(|image| image.owns_data())),
+            false => Grace::Fixed(launch.flags.short_grace()),
+        }
+    }
+
+    /// Sends the stop signal, and SIGKILL after the grace period. `listeners` returns the inodes of the program's listeners.
+    pub async fn stop(&self, is_exclusive: bool, listeners: impl Fn() -> Vec<u64>) -> Stopped {
         let (child, flags) = (self.child(), &self.origin.release.launch.flags);
-        let (signal, grace) = (flags.stop_signal(), flags.grace);
-        let stop_processes = || child.stop(signal, grace, &listeners);
-        let Some(container) = &self.container else { return stop_processes().await };
-        let started = Instant::now();
-        if container.stop().await.is_ok() {
+        let (signal, grace) = (flags.stop_signal(), self.grace(is_exclusive));
+        let Some(container) = &self.container else {
+            if flags.stop_signal.is_none() {
+                child.hasten_postgres(&listeners());
+            }
+            return child.stop(signal, grace, listeners).await;
+        };
+        let outcome = Box::pin(container.stop(grace)).await;
+        if outcome.is_ok() {
             let _ = timeout(ENGINE_EXIT_WAIT, child.wait()).await;
-        } else if let Some(process) = container.process().await {
-            // The engine is down. If this user may not send the signal, the next start removes the container.
-            if kill(process.pid, signal).is_ok() && timeout(grace, exit_of(&process)).await.is_err() {
-                let _ = kill(process.pid, Signal::SIGKILL);
-            }
         }
-        let stopped = stop_processes().await;
+        // If the container did not exist yet, the engine's command is still there to be stopped.
+        let stopped = child.stop(signal, Grace::Fixed(grace.shortest()), listeners).await;
         container.remove().await;
-        let killed = Some(128 + Signal::SIGKILL as i32);
-        match stopped {
-            Stopped::Exited(status) if status.code() == killed && started.elapsed() >= grace => {
-                Stopped::Killed
+        match (stopped, outcome) {
+            (Stopped::Exited(status), Ok(Some(time)))
+                if status.code() == Some(128 + Signal::SIGKILL as i32) =>
+            {
+                Stopped::Killed(time)
             }
-            stopped => stopped,
+            (stopped, _) => stopped,
         }
-    }
-}
-
-/// Waits for the exit of a process that is no child.
-async fn exit_of(process: &Process) {
-    while Process::read(process.pid).is_some_and(|now| now.started == process.started) {
-        sleep(ATTACH_PAUSE / 10).await;
     }
 }

@@ -32,7 +32,7 @@ pub(crate) async fn load(context: Context<'_, '_>, launch: Result<Launch, CliErr
             return Err(CliError::Other(format!("ignoring {request}: {reason}")));
         }
         // The old copies of a host that has missed a deploy stop as soon as the release is loaded.
-        if launch.flags.stop_first {
+        if launch.flags.stops_first() {
             launch.require_program()?;
         }
         let notes = Box::pin(prepare::request(&mut launch)).await;
@@ -106,7 +106,7 @@ pub(crate) async fn before_deploy(
     };
     match result {
         Ok(_) => running.clean_up().await,
-        Err(_) => _ = running.stop(None).await,
+        Err(_) => _ = running.stop(None, false).await,
     }
     let (code, how) = result.map_or_else(|how| (1, how.to_owned()), |it| (exit_code(it), describe(it)));
     let reason = format!("--before-deploy {how}");

@@ -74,7 +74,7 @@ impl<'a, 's> Supervisor<'a, 's> {
         let is_in_deploy = self.assignment.as_ref().is_some_and(|it| it.deploy_id > 0);
         // The plan keeps no rolled-back copy for a lost balancer, but the others may still have requests there.
         let awaits_registry = if force { is_in_deploy } else { self.plan.is_rolled_back(id) };
-        Order::Stop(Drain { force, holds_requests, awaits_registry, ..Drain::default() })
+        Order::Stop(Drain { force, holds_requests, awaits_registry, blocks_slot: force, ..Drain::default() })
     }
 
     fn dismiss(&mut self, id: u64, why: Dismissal) {
@@ -142,7 +142,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                 }
             };
         let stop_first =
-            is_needed || self.launch.flags.stop_first && !failpoints::is(Bug::StopFirstForgotten);
+            is_needed || self.launch.flags.stops_first() && !failpoints::is(Bug::StopFirstForgotten);
         if stop_first != was_set {
             if is_needed {
                 self.context
@@ -176,10 +176,13 @@ impl<'a, 's> Supervisor<'a, 's> {
                 };
                 let serving =
                     self.releases.values().find(|it| it.is_recorded).and_then(|it| it.release.clone());
+                let is_trial = self.plan.wanted() != Some(id)
+                    && matches!(cause, Cause::Deploy | Cause::Renewal(_) | Cause::Reload);
+                let is_started_by_hand =
+                    cause == Cause::Start && serving.is_none() && !self.plan.profile().installed;
                 let occasion = Occasion {
                     cause,
-                    is_trial: self.plan.wanted() != Some(id)
-                        && matches!(cause, Cause::Deploy | Cause::Renewal(_) | Cause::Reload),
+                    may_refuse: is_trial || is_started_by_hand,
                     failed_starts: self.releases.get(&id).map_or(0, |loaded| loaded.loads),
                     pin: self.plan.pinned_image(id).cloned(),
                     serving,
@@ -286,9 +289,10 @@ impl<'a, 's> Supervisor<'a, 's> {
             (Event::Note(text), _) => self.plan.note(text),
             (Event::Cut(text), _) => {
                 self.note_cut_of_reload(&text);
-                self.plan.note(text);
+                self.plan.note_cut(text);
             }
             (Event::CutByBalancers(count), _) => self.note_cut_of_reload(&describe_cut(count)),
+            (Event::Spared, _) => self.plan.spared(id),
             (Event::Kept(kept), _) => self.plan.kept(id, kept),
             (Event::Healthy(identity), Some(copy)) => {
                 copy.identity = Some(identity);

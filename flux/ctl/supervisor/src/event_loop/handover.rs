@@ -123,14 +123,17 @@ pub fn check<'a>(session: &'a mut Session<'_>, flags: &'a Run) -> LocalBoxFuture
         Launch::restore(&inheritance.launch, flags)?;
         for saved in &inheritance.releases {
             let release = Release::restore(&family, saved, flags, &inheritance.follower)?;
-            let is_anonymous =
-                saved.is_wanted && saved.image.as_ref().is_some_and(|it| it.volume_targets.is_none());
-            if let Some(image) = release.image.as_ref().filter(|_| is_anonymous) {
-                let containers = saved
-                    .copies
-                    .iter()
-                    .filter_map(|copy| Some((copy.container.as_ref()?.name.as_str(), Some(copy.slot))));
-                container::adopt_volumes(image, &containers.collect::<Vec<_>>()).await?;
+            let Some(image) = release.image.as_ref().filter(|_| saved.is_wanted) else { continue };
+            let copies = saved.copies.iter();
+            let containers = Vec::from_iter(
+                copies.filter_map(|copy| Some((copy.container.as_ref()?.name.as_str(), Some(copy.slot)))),
+            );
+            let is_anonymous = saved.image.as_ref().is_some_and(|it| it.volume_targets.is_none());
+            if is_anonymous {
+                container::adopt_volumes(image, &containers).await?;
+            }
+            if is_anonymous || image.owns_data() {
+                container::adopt_host_names(image, &containers).await?;
             }
         }
         // The old program may know nodes that have replaced all those of the command line.

@@ -25,7 +25,7 @@ pub(super) enum Reload {
         failure: Option<String>,
         /// Whether no old copy was serving at that time.
         has_stopped: bool,
-        /// A sentence for each copy whose stop has cut requests.
+        /// A sentence for each copy whose stop has cut requests or work.
         cuts: Vec<String>,
     },
     Ended(Reply, Outcome),
@@ -69,11 +69,8 @@ impl Supervisor<'_, '_> {
     }
 
     fn begin_reload(&mut self, reply: Reply, next: Launch) -> Reload {
-        let mut settings = next.flags.settings(
-            &self.remembered.borrow().version,
-            self.plan.profile().installed,
-            next.replaces_hung(),
-        );
+        let mut settings =
+            next.flags.settings(&self.remembered.borrow().version, self.plan.profile().installed);
         settings.profile.stop_first |= !next.flags.overlap && self.releases.values().any(Loaded::has_volumes);
         let given = &next.flags.instance.version;
         let is_unrecorded = self.assignment.as_ref().is_some_and(|it| it.version.is_empty());

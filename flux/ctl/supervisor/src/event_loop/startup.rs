@@ -57,7 +57,7 @@ pub(crate) async fn first_version(
     follower: &mut Follower,
     readiness: &mut Readiness,
 ) -> Result<(String, Option<Assignment>), CliError> {
-    let given = flags.settings("", false, false).profile.version;
+    let given = flags.first_version("").to_owned();
     let needs_orders = flags.before_deploy.is_some() && !remembered.has_served();
     if !flags.follow && flags.before_deploy.is_none() {
         return Ok((given, None));

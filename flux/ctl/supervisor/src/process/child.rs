@@ -27,9 +27,10 @@ use tokio::time::{Instant, sleep, timeout};
 use self::handles::Handle;
 use crate::capture::{Origin, Output};
 use crate::process::family::{Family, MARK, Member};
+use crate::process::grace;
 use crate::process::stop::Stop;
 use crate::process::terminal;
-use crate::settings::flags::REPLACE_HUNG_VARIABLE;
+use crate::settings::grace::Grace;
 use crate::settings::prepare;
 use crate::state::inheritance;
 use crate::system::processes::{self, Process};
@@ -47,8 +48,7 @@ const SYSTEMD_VARIABLES: [&str; 7] = [
 ];
 
 /// What the packaged unit tells the supervisor.
-const UNIT_VARIABLES: [&str; 5] =
-    ["FLUX_RESTART", "FLUX_INSTALLED", REPLACE_HUNG_VARIABLE, prepare::SOCKET_VARIABLE, VARIABLE];
+const UNIT_VARIABLES: [&str; 4] = ["FLUX_RESTART", "FLUX_INSTALLED", prepare::SOCKET_VARIABLE, VARIABLE];
 
 /// The pause between two looks at the remaining processes during a stop. It grows to ten times this.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -111,8 +111,8 @@ struct Guard {
 pub enum Stopped {
     /// It exited within the grace period.
     Exited(ExitStatus),
-    /// The grace period ended.
-    Killed,
+    /// The grace period ended, after this time.
+    Killed(Duration),
 }
 
 impl Child {
@@ -232,10 +232,15 @@ impl Child {
 
     /// Sends `signal` as [`Stop`] decides, and SIGKILL to the processes that remain after `grace`. `listeners`
     /// returns the inodes of the sockets that listen on the copy's port.
-    pub async fn stop(&self, signal: Signal, grace: Duration, listeners: impl Fn() -> Vec<u64>) -> Stopped {
-        let stopped = match timeout(grace, self.ask_to_stop(signal, grace / 2, listeners)).await {
+    pub async fn stop(&self, signal: Signal, grace: Grace, listeners: impl Fn() -> Vec<u64>) -> Stopped {
+        let exit = tokio::select! {
+            biased;
+            status = self.ask_to_stop(signal, grace.shortest() / 2, listeners) => Ok(status),
+            time = grace::run_out(grace, &self.family.hurry, async || self.processes()) => Err(time),
+        };
+        let stopped = match exit {
             Ok(status) => Stopped::Exited(status),
-            Err(_) => {
+            Err(time) => {
                 let killed = async {
                     while self.kill() {
                         sleep(POLL_INTERVAL).await;
@@ -243,11 +248,25 @@ impl Child {
                     self.wait().await
                 };
                 let _ = timeout(KILL_WAIT, killed).await;
-                Stopped::Killed
+                Stopped::Killed(time)
             }
         };
         self.is_gone.set(true);
         stopped
+    }
+
+    /// Sends SIGINT to a PostgreSQL server that is the program or has one of its `listeners`. After SIGTERM alone, it would
+    /// wait until every client has left, which one on a dead host never does.
+    pub fn hasten_postgres(&self, listeners: &[u64]) {
+        let is_server = |process: &Process| {
+            process.pid == self.main
+                || process.sockets().is_some_and(|own| own.iter().any(|socket| listeners.contains(socket)))
+        };
+        let all = self.processes();
+        send(
+            all.iter().filter(|process| process.is_postgres() && is_server(process)).map(|it| it.pid),
+            &[SIGINT],
+        );
     }
 
     /// Returns once all processes have exited. A launcher has `patience` to pass the signal on.
@@ -274,7 +293,9 @@ impl Child {
         }
         send(first, &both);
         send(all.iter().map(|it| it.pid).filter(|pid| !held.contains(pid)), &[SIGCONT]);
-        let (started, mut status, mut is_holding, mut is_patient) = (Instant::now(), None, true, true);
+        let (started, mut status, mut is_holding) = (Instant::now(), None, true);
+        // A launcher can also leave an orphan late in a long grace period.
+        let mut overdue_at = patience;
         loop {
             let pause = (started.elapsed() / 10).clamp(POLL_INTERVAL, POLL_INTERVAL * 10);
             match status {
@@ -296,8 +317,8 @@ impl Child {
                 send(stop.end_hold(&left, handles, Process::is_shell), &[signal]);
                 // su and sudo suspend themselves with their child.
                 send(left.iter().map(|it| it.pid).filter(|_| !held.is_empty()), &[SIGCONT]);
-            } else if is_patient && started.elapsed() >= patience {
-                is_patient = false;
+            } else if started.elapsed() >= overdue_at {
+                overdue_at += patience;
                 send(stop.overdue(&left, handles, !listeners().is_empty()), &both);
             }
         }

@@ -13,6 +13,7 @@ use nix::unistd::{Pid, getpid};
 use tokio::process::Command;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
 
 use crate::capture::Capture;
 use crate::state::inheritance::Inheritance;
@@ -46,6 +47,8 @@ pub(crate) struct Family {
     /// The children that belong to no copy, such as `docker pull`.
     helpers: RefCell<Vec<Pid>>,
     pub capture: Capture,
+    /// Cancelled when the user no longer wants to wait for the copies' work.
+    pub hurry: CancellationToken,
 }
 
 /// Lists a helper until it is dropped.
@@ -74,7 +77,7 @@ impl Family {
         // If SIGCHLD stayed ignored, as the parent may have left it, the kernel would discard exit statuses.
         drop(signal(SignalKind::child())?);
         let capture = inheritance.map_or_else(Capture::default, Capture::restore);
-        Ok(Family { copies: RefCell::default(), helpers: RefCell::default(), capture })
+        Ok(Family { capture, ..Family::default() })
     }
 
     pub fn owns_process(&self) -> bool {

@@ -3,14 +3,14 @@
 use std::ffi::OsString;
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use flux_client::{DRAIN_MIN, Instance, check_version};
-use flux_plan::{HangPolicy, Settings};
+use flux_plan::HangPolicy;
 use flux_probe::{Kind, key};
 use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
-use flux_records::follow::Profile;
 use flux_records::standby::{self, STANDBY_KEY};
 use flux_session::CliError;
 use flux_session::flags::calls;
@@ -25,8 +25,7 @@ const FIRST_START_TIMEOUT: Duration = Duration::from_secs(300);
 /// The default of `--ready-after`.
 const READY_AFTER: Duration = Duration::from_secs(5);
 
-/// If this variable is 1, copies that can overlap are replaced after a hang of 30 s. `install` sets it.
-pub const REPLACE_HUNG_VARIABLE: &str = "FLUX_REPLACE_HUNG";
+/// The default of `--replace-hung`.
 const HANG_TIME: Duration = Duration::from_secs(30);
 
 /// The limits of `--replace-hung`. A copy counts as failing only after the first.
@@ -78,7 +77,7 @@ pub struct Run {
     #[arg(long, value_name = "WHEN", env = "FLUX_RESTART", value_parser = restart)]
     restart: Option<bool>,
     /// Replace a copy that has neither responded to a health check nor completed a request for this long, or `off`. Copies
-    /// that cannot overlap are replaced only with this flag [default: 30s after `install`, otherwise off].
+    /// that cannot overlap are replaced only with this flag [default: 30s].
     #[arg(long, value_name = "DURATION", value_parser = replace_hung)]
     replace_hung: Option<ReplaceHung>,
     /// A shell command, such as a migration, that one host runs in the new version before each deploy. It also runs
@@ -86,15 +85,18 @@ pub struct Run {
     #[arg(long, value_name = "COMMAND", value_parser = shell_line)]
     pub(crate) before_deploy: Option<String>,
     /// Stop the old copy before a new one starts, for a program that cannot run twice. The balancers hold the requests
-    /// meanwhile.
+    /// meanwhile. --tcp-port and a container's writable volumes imply this flag.
     #[arg(long)]
     pub(crate) stop_first: bool,
+    /// Caches [`Run::implies_stop_first`], which looks at the mounted files.
+    #[arg(skip)]
+    pub(super) implied_stop_first: OnceLock<bool>,
     /// Keep the old version running for this long after each deploy that has no --standby of its own, so that open pages still
     /// find their scripts.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     standby: Option<Duration>,
-    /// Let several copies use a container's writable volumes at once. Without it, such volumes imply --stop-first,
-    /// and so does `install --tcp-port`.
+    /// Let two copies run at once, although the service has --tcp-port or its container has writable volumes. A container
+    /// with --tcp-port and no volume needs this flag.
     #[arg(long)]
     pub overlap: bool,
     /// Start although another container, such as one for backups, can write to a volume that you name. Unlike
@@ -172,12 +174,14 @@ pub struct Run {
     /// The shortest duration of a drain, for proxies and clients that do not confirm drains. At least 500ms.
     #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = drain_time)]
     pub(crate) drain: Duration,
-    /// The signal that asks the program to stop, such as QUIT for nginx [default: TERM, or an image's STOPSIGNAL].
+    /// The signal that asks the program to stop, such as QUIT for nginx [default: an image's STOPSIGNAL, INT for
+    /// PostgreSQL, otherwise TERM].
     #[arg(long, value_name = "SIGNAL", value_parser = stop_signal)]
     pub(crate) stop_signal: Option<Signal>,
-    /// The time between the stop signal and SIGKILL.
-    #[arg(long, value_name = "DURATION", default_value = "10s", value_parser = duration)]
-    pub(crate) grace: Duration,
+    /// The time between the stop signal and SIGKILL [default: 10s, 10m for a worker, and up to 90s while a program that
+    /// cannot run twice writes to disk].
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    pub(super) grace: Option<Duration>,
     /// Register the port even if a process outside the program listens on it. A container engine is always accepted.
     #[arg(long)]
     pub(crate) any_listener: bool,
@@ -185,6 +189,9 @@ pub struct Run {
     /// variables are removed from its environment.
     #[arg(long)]
     pub(crate) pass_credentials: bool,
+    /// Send the program's output even to a registry without tokens, where every client can read it.
+    #[arg(long, conflicts_with = "no_capture")]
+    pub(crate) capture: bool,
     /// Keep the program's output on this host: neither `registryctl logs` nor a failed deploy shows it.
     #[arg(long)]
     pub(crate) no_capture: bool,
@@ -236,11 +243,6 @@ impl Run {
         self.stop_first || matches!(self.port(), Some(Port::Auto | Port::None))
     }
 
-    /// Returns whether a new copy starts while the one that it replaces still runs.
-    pub fn overlaps(&self) -> bool {
-        self.is_replaceable() && !self.stop_first
-    }
-
     /// Returns whether the program is taken for a database, as most that are called over plain TCP are.
     pub fn expects_data(&self) -> bool {
         self.tcp_port.is_some() && self.copies == 1 && !self.overlap && !self.discard_volumes
@@ -254,32 +256,19 @@ impl Run {
         self.ready_after.unwrap_or(READY_AFTER)
     }
 
-    /// Returns whether [`REPLACE_HUNG_VARIABLE`] makes a difference.
-    pub fn takes_hang_default(&self) -> bool {
-        self.replace_hung.is_none() && self.overlaps() && !self.is_worker()
+    /// Returns the version to run while none is recorded: `--version`, or else `last`. It may be empty.
+    pub(crate) fn first_version<'a>(&'a self, last: &'a str) -> &'a str {
+        let versions = [self.instance.version.as_str(), last];
+        versions.into_iter().find(|version| check_version(version).is_ok()).unwrap_or_default()
     }
 
-    /// Returns what the plan depends on. `last_version` stands in for `--version`, and `replaces_hung` for `--replace-hung`.
-    pub(crate) fn settings(&self, last_version: &str, installed: bool, replaces_hung: bool) -> Settings {
-        let version =
-            [self.instance.version.as_str(), last_version].into_iter().find(|it| check_version(it).is_ok());
-        let profile = Profile {
-            version: version.unwrap_or_default().to_owned(),
-            copies: self.copies,
-            fixed: !self.follow,
-            installed,
-            worker: self.is_worker(),
-            image: self.image.is_some(),
-            before_deploy: self.before_deploy.is_some(),
-            stop_first: self.stop_first,
-        };
-        let hang_policy = match self.replace_hung {
+    pub(crate) fn hang_policy(&self) -> Option<HangPolicy> {
+        match self.replace_hung {
             Some(ReplaceHung::After(after)) => Some(HangPolicy { after, is_explicit: true }),
             Some(ReplaceHung::Off) => None,
-            None => replaces_hung.then_some(HangPolicy { after: HANG_TIME, is_explicit: false }),
-        };
-        let has_fixed_port = !matches!(self.port(), Some(Port::Auto | Port::None));
-        Settings { profile, restarts: self.restarts(), has_fixed_port, hang_policy }
+            None if self.is_worker() => None,
+            None => Some(HangPolicy { after: HANG_TIME, is_explicit: false }),
+        }
     }
 
     pub(crate) fn stop_signal(&self) -> Signal {
@@ -287,7 +276,7 @@ impl Run {
     }
 
     /// Describes the flags that have no effect beside the others. They are not errors, because released versions accept them.
-    pub(crate) fn unused(&self) -> Vec<&'static str> {
+    pub(crate) fn unused(&self, stops_first: bool) -> Vec<&'static str> {
         let has_version = !self.instance.version.is_empty() || self.version_file.is_some();
         let words = self.command.iter().filter(|_| self.image.is_none()).map(|word| word.to_string_lossy());
         let mut words = words.chain(self.directory.iter().map(|path| path.to_string_lossy()));
@@ -318,8 +307,8 @@ impl Run {
                 "without --follow there are no deploys, so --before-deploy runs only at the service's first start",
             ),
             (
-                self.standby.is_some() && (!self.follow || self.stop_first || self.is_worker()),
-                "--standby has no effect on a worker, with --stop-first, or without --follow",
+                self.standby.is_some() && (!self.follow || stops_first || self.is_worker()),
+                "--standby has no effect on a worker, on a service that stops first, or without --follow",
             ),
             (
                 self.is_worker()
@@ -489,7 +478,7 @@ fn drain_time(text: &str) -> Result<Duration, String> {
     duration(text).map(|time| time.max(DRAIN_MIN))
 }
 
-fn stop_signal(text: &str) -> Result<Signal, &'static str> {
+pub(crate) fn stop_signal(text: &str) -> Result<Signal, &'static str> {
     let name = text.to_ascii_uppercase();
     let signal = match text.parse::<i32>() {
         Ok(number) => Signal::try_from(number),

@@ -15,7 +15,7 @@ use flux_session::CliError;
 use nix::unistd::Pid;
 
 use crate::parse_run;
-use crate::settings::flags::{REPLACE_HUNG_VARIABLE, Run};
+use crate::settings::flags::Run;
 use crate::system::processes::Process;
 
 pub(crate) type Environment = BTreeMap<String, String>;
@@ -127,11 +127,6 @@ impl Launch {
     /// Whether this is the unit of `install`.
     pub fn is_installed(&self) -> bool {
         self.variable("FLUX_INSTALLED").is_some_and(|value| value == "1")
-    }
-
-    /// Whether hung copies are replaced without `--replace-hung`.
-    pub fn replaces_hung(&self) -> bool {
-        self.variable(REPLACE_HUNG_VARIABLE).is_some_and(|value| value == "1")
     }
 
     /// Returns the launch for a replacement without new arguments. systemd and Docker resolve the links in a working

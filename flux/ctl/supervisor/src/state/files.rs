@@ -7,9 +7,11 @@ use std::{fs, io};
 use flux_client::check_version;
 use flux_input::file::{self, Streams};
 use flux_input::output::Replacement;
-use flux_session::Session;
+use flux_session::{CliError, Session};
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ring::digest::{SHA256, digest};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 
 use crate::settings::launch::Launch;
@@ -115,6 +117,37 @@ pub(crate) async fn keep_used_ports(session: &Session<'_>, launch: &Launch, port
     if let Some(path) = path(launch, "uses") {
         write(session, &path, &serde_json::to_string(ports).expect("its keys are strings")).await;
     }
+}
+
+/// Reads a JSON file by which the service finds its data. A damaged one is an error, because the service would otherwise start
+/// empty. `contents` describes it.
+pub(crate) fn read_lasting<T: DeserializeOwned + Default>(
+    launch: &Launch,
+    ending: &str,
+    contents: &str,
+) -> Result<T, CliError> {
+    match read(launch, ending).and_then(|text| Ok(serde_json::from_str(&text)?)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(T::default()),
+        result => result.map_err(|error| {
+            let path = path(launch, ending).unwrap_or_default();
+            CliError::Other(format!("cannot read {}, which has {contents}: {error}", path.display()))
+        }),
+    }
+}
+
+/// Stores the result of the next [`read_lasting`].
+pub(crate) fn write_lasting(
+    launch: &Launch,
+    ending: &str,
+    contents: &str,
+    value: &impl Serialize,
+) -> Result<(), CliError> {
+    let write = || {
+        let path = path(launch, ending).ok_or_else(|| io::Error::other("there is no state directory"))?;
+        fs::create_dir_all(path.parent().unwrap_or(&path))?;
+        Replacement::prepare(&path, 0o644)?.commit(&serde_json::to_vec(value)?)
+    };
+    write().map_err(|error| CliError::Other(format!("cannot record {contents}: {error}; see --state-dir")))
 }
 
 /// Returns the path of one of the service's files in the state directory.

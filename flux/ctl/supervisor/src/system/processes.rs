@@ -3,9 +3,12 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use nix::unistd::{Pid, getpid};
+
+const EXIT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A process that has not exited.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +50,13 @@ impl Process {
         })
     }
 
+    /// Waits for the exit of a process that is no child.
+    pub async fn exit(&self) {
+        while Process::read(self.pid).is_some_and(|now| now.started == self.started) {
+            tokio::time::sleep(EXIT_POLL_INTERVAL).await;
+        }
+    }
+
     /// Returns whether the process would react to `signal` by itself.
     pub fn handles(&self, signal: Signal) -> bool {
         // A thread that waits for a signal unblocks it for that time.
@@ -65,6 +75,18 @@ impl Process {
 
     pub fn is_shell(&self) -> bool {
         self.executes(&["sh", "dash", "bash", "ash", "busybox", "zsh", "ksh", "ksh93", "mksh"])
+    }
+
+    /// Returns whether this is a program that is made to be the first process of a container, and passes signals on.
+    pub fn is_init(&self) -> bool {
+        const INITS: [&str; 7] =
+            ["init", "docker-init", "podman-init", "catatonit", "tini", "tini-static", "dumb-init"];
+        INITS.contains(&self.name.as_str())
+    }
+
+    /// Returns whether this is a process of PostgreSQL.
+    pub fn is_postgres(&self) -> bool {
+        ["postgres", "postmaster"].contains(&self.name.as_str())
     }
 
     /// Returns whether the executable has one of `names`. For a script, that is its interpreter.
@@ -107,6 +129,44 @@ impl Process {
     }
 }
 
+/// What some processes have written to disk. Output to a pipe or a socket does not count.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum DiskUse {
+    /// The number of bytes so far, including those of the children that have exited.
+    Written(u64),
+    /// A thread is waiting for a device, as during `fsync`.
+    Waiting,
+    /// This user cannot see the processes or their counters.
+    Unknown,
+}
+
+impl DiskUse {
+    pub fn of(processes: &[Process]) -> DiskUse {
+        let threads = processes.iter().flat_map(|process| threads(process.pid));
+        if threads.filter_map(|thread| status_field(thread, "State:")).any(|state| state.starts_with('D')) {
+            return DiskUse::Waiting;
+        }
+        let written = |process: &Process| -> Option<u64> {
+            let counters = fs::read_to_string(format!("/proc/{}/io", process.pid)).ok()?;
+            counters.lines().find_map(|line| line.strip_prefix("write_bytes:")?.trim().parse().ok())
+        };
+        // A process may exit before its counters are read.
+        let running = processes.iter().filter_map(|process| match written(process) {
+            None => Process::read(process.pid).map(|_| None),
+            bytes => Some(bytes),
+        });
+        match running.sum() {
+            Some(bytes) if !processes.is_empty() => DiskUse::Written(bytes),
+            _ => DiskUse::Unknown,
+        }
+    }
+}
+
+fn threads(pid: Pid) -> impl Iterator<Item = Pid> {
+    let entries = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).map(Pid::from_raw)
+}
+
 /// Returns a value of `/proc/PID/status`. `name` ends with the colon.
 pub(crate) fn status_field(pid: Pid, name: &str) -> Option<String> {
     let status = fs::read(format!("/proc/{pid}/status")).ok()?;
@@ -145,10 +205,10 @@ pub(crate) fn all() -> Vec<Process> {
 }
 
 /// Runs `search` on [`all`] processes, on another thread. Reading a process blocks while that executes a program.
-pub(crate) async fn find(
-    search: impl FnOnce(Vec<Process>) -> Option<Process> + Send + 'static,
-) -> Option<Process> {
-    tokio::task::spawn_blocking(|| search(all())).await.ok().flatten()
+pub(crate) async fn find<T: Default + Send + 'static>(
+    search: impl FnOnce(Vec<Process>) -> T + Send + 'static,
+) -> T {
+    tokio::task::spawn_blocking(|| search(all())).await.unwrap_or_default()
 }
 
 /// Returns the descendants of this process without reading any other, or `None` if the kernel does not list children.

@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use failpoints::Bug;
-use flux_records::follow::{CopyState, TaskKind};
+use flux_records::follow::{CopyState, JOB_TIME_MAX, TaskKind};
 use flux_records::released_texts::VanishedHost;
 use registry_catalog::deploys::{DeployOutcome, StartStep};
 
@@ -35,7 +35,8 @@ pub(super) fn next(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>
     {
         return Next::WaitFor(format!("{host} to report"));
     }
-    let may_wait = waited < timeout + fleet.catalog.settings().min_drain(&rows.service) + BARRIER_MAX;
+    let stop_time = if deploy.workers { timeout.max(JOB_TIME_MAX) } else { timeout };
+    let may_wait = waited < stop_time + fleet.catalog.settings().min_drain(&rows.service) + BARRIER_MAX;
     if let Some(hosts) = stopping(deploy, view).filter(|_| !failpoints::is(Bug::DeployEndsEarly))
         && may_wait
     {

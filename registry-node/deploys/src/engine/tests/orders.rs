@@ -494,3 +494,18 @@ fn the_rows_in_json_keep_their_format() {
     let row = world.catalog.table(Table::Deploys).get("web").unwrap();
     assert_eq!(flux_records::recorded_version(&row.value), Some("v1"));
 }
+
+#[test]
+fn start_timeout_does_not_cover_the_job_of_a_worker_that_stops_first() {
+    for stop_first in [true, false] {
+        let mut world = World::supervised(&["a"], &Profile { worker: true, stop_first, ..profile() });
+        world.host("a").hangs = vec!["stop v1"];
+        world.request(deploy("v2", DeployPlan { start_timeout_ms: 2_000, ..plan() })).unwrap();
+        // That is longer than the wait for the end of a server's old copies.
+        world.pass(if stop_first { 10 } else { 130 } * SECOND);
+        assert_ne!(world.latest().stage().phase, Phase::Done);
+        world.host("a").hangs.clear();
+        world.reach(Phase::Done, 100);
+        assert_eq!(world.latest().outcome, Some(DeployOutcome::Promoted));
+    }
+}

@@ -11,7 +11,7 @@ use flux_plan::Health;
 use flux_probe::{Failure, FormSearch, Probe};
 use flux_records::follow::HealthReport;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use super::Check;
 
@@ -90,6 +90,14 @@ impl Check {
                 }
                 Outcome::TimedOut => {}
             }
+        }
+    }
+
+    /// Waits until the copy responds in any way.
+    pub async fn response(&self) {
+        let (search, timeout) = (Cell::new(self.search), self.probe.timeout.max(SILENCE_MIN));
+        while !matches!(self.check_again(&search, timeout).await, Outcome::Passed | Outcome::Rejected(_)) {
+            sleep(INTERVAL).await;
         }
     }
 

@@ -6,12 +6,12 @@ use flux_client::internal::{lengthen, response_timeout, retire};
 use flux_client::{BarrierOutcome, BarrierReport, Code};
 use flux_plan::Dismissal;
 use flux_records::deadline::DrainDeadline;
+use flux_records::follow::JOB_TIME_MAX;
 use flux_records::released_texts::StoppedBalancer;
 use flux_session::output::caveats;
 use tokio::time::{sleep, timeout};
 
 use super::{CopyRegistration, Relation};
-use crate::settings::flags::Run;
 
 /// How long a stop waits for a registration call in flight. Abandoning it could leave a record without a process.
 const REGISTRATION_WAIT: Duration = Duration::from_secs(2);
@@ -21,7 +21,7 @@ const SUCCESSOR_WAIT: Duration = Duration::from_secs(10);
 
 /// The time that requests have at a dismissed copy whose slot is served meanwhile. A response that keeps sending may be the
 /// reason for its silence, and the balancers' own timeouts end the requests that make no progress.
-const DISMISSED_DRAIN_TIME: Duration = Duration::from_mins(10);
+const DISMISSED_DRAIN_TIME: Duration = JOB_TIME_MAX;
 
 /// The result of a drain.
 pub(crate) enum Drained {
@@ -73,7 +73,7 @@ pub(crate) struct Drain {
     pub awaits_registry: bool,
     /// Set if no one has asked for the stop. The requests then have their whole response timeout, whatever the deadline is.
     pub dismissal: Option<Dismissal>,
-    /// Whether no other copy can start in the slot of this dismissed one before it has stopped.
+    /// Whether no other copy can start in its slot before it has stopped.
     pub blocks_slot: bool,
 }
 
@@ -105,7 +105,7 @@ impl CopyRegistration<'_, '_> {
             }
             Relation::Own(registration) => registration,
         };
-        let Run { grace, drain, .. } = self.launch.flags;
+        let (grace, drain) = (self.launch.flags.short_grace(), self.launch.flags.drain);
         self.log("draining");
         let progress = |report: &BarrierReport| self.progress(&report.to_string());
         let limit = if holds_requests { DrainDeadline::HELD_MAX } else { Duration::MAX };

@@ -35,7 +35,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 pub(super) struct Server<'a, 's> {
     pub entry: CopyRegistration<'a, 's>,
     /// Shared once the copy is healthy.
-    check: Rc<Check>,
+    pub check: Rc<Check>,
     was_healthy: bool,
     /// Whether it has come from a handover, and has not been checked since.
     is_adopted: bool,

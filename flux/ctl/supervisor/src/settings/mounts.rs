@@ -11,7 +11,7 @@ const VOLUME: [&str; 2] = ["--volume", "-v"];
 const MOUNT: [&str; 1] = ["--mount"];
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Source {
+pub(crate) enum Source {
     /// A volume that the engine would create for the container alone.
     Anonymous,
     /// A named volume, or a path on the host.
@@ -21,7 +21,7 @@ pub(super) enum Source {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Mount {
+pub(crate) struct Mount {
     pub source: Source,
     /// The path in the container, in the form of [`normalised`].
     pub target: String,
@@ -61,7 +61,7 @@ impl Mount {
 
 impl Words {
     /// Returns the mounts of `--volume`, `--mount` and `--tmpfs`.
-    pub(super) fn mounts(&self) -> Vec<Mount> {
+    pub(crate) fn mounts(&self) -> Vec<Mount> {
         let in_memory = self.values(&["--tmpfs"]).map(|text| Mount {
             source: Source::Other,
             target: normalised(text.split(':').next().unwrap_or_default()),
@@ -72,7 +72,7 @@ impl Words {
     }
 
     /// Returns the containers of `--volumes-from`, each with whether its volumes are read-only.
-    pub(super) fn volumes_from(&self) -> impl Iterator<Item = (&str, bool)> {
+    pub(crate) fn volumes_from(&self) -> impl Iterator<Item = (&str, bool)> {
         self.values(&["--volumes-from"]).map(|text| match text.split_once(':') {
             Some((container, options)) => (container, options.split(',').any(|it| it == "ro")),
             None => (text, false),
@@ -80,7 +80,7 @@ impl Words {
     }
 
     /// Returns the words with a named volume at each of the `targets`, in place of any anonymous one.
-    pub(super) fn with_volumes(&self, targets: &[(String, String)]) -> Words {
+    pub(crate) fn with_volumes(&self, targets: &[(String, String)]) -> Words {
         let mut words = Words { flags: self.flags.clone(), command: self.command.clone(), pull: self.pull };
         for (target, name) in targets {
             let is_replaced = |mount: Mount| mount.source == Source::Anonymous && mount.target == *target;
@@ -139,7 +139,7 @@ pub fn shared_volumes(run: &Run) -> Vec<SharedVolume> {
 }
 
 /// Returns the target and the source of each named volume and directory that the user has mounted for writing.
-pub(super) fn written(words: &Words) -> Vec<(String, String)> {
+pub(crate) fn written(words: &Words) -> Vec<(String, String)> {
     // A socket or a configuration file is often mounted without `:ro`.
     let is_file =
         |source: &str| source.contains('/') && std::fs::metadata(source).is_ok_and(|it| !it.is_dir());
@@ -151,7 +151,7 @@ pub(super) fn written(words: &Words) -> Vec<(String, String)> {
 }
 
 /// Returns an absolute path without `.`, repeated slashes and a final slash. The engines compare targets in that form.
-pub(super) fn normalised(target: &str) -> String {
+pub(crate) fn normalised(target: &str) -> String {
     let parts = Path::new(target).components().filter(|part| *part != Component::CurDir);
     Path::new("/").join(parts.collect::<PathBuf>()).to_string_lossy().into_owned()
 }

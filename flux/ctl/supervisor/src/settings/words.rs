@@ -18,7 +18,7 @@ pub struct Words {
     /// The container's command, which follows a second `--`.
     pub command: Vec<OsString>,
     /// From either side of `--`. It is not among the flags, because a pull by the engine's `run` could change the image.
-    pub(super) pull: Option<Pull>,
+    pub(crate) pull: Option<Pull>,
 }
 
 impl Words {
@@ -81,12 +81,12 @@ impl Words {
     }
 
     /// Returns the flags without those that have one of `names`, and without their values.
-    pub(super) fn without<'a>(&'a self, names: &'a [&str]) -> impl Iterator<Item = OsString> {
+    pub(crate) fn without<'a>(&'a self, names: &'a [&str]) -> impl Iterator<Item = OsString> {
         self.without_matching(names, |_| true)
     }
 
     /// The same for those of the flags whose value `matches`.
-    pub(super) fn without_matching<'a>(
+    pub(crate) fn without_matching<'a>(
         &'a self,
         names: &'a [&str],
         matches: impl Fn(&str) -> bool,
