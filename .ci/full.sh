@@ -178,6 +178,8 @@ for release in "${releases_with_hosts[@]}"; do
 done
 RELEASED_PACKAGES=$cache/flux-package-789f6c7 step "volumes and addresses through an upgrade from 789f6c7" \
     cluster/tests/install/systemd.sh "$logs/package" state.py
+RELEASED_PACKAGES=$cache/flux-package-4983c8a step "the firewall through an upgrade from 4983c8a" \
+    cluster/tests/install/systemd.sh "$logs/package" closed_ports_site.py
 # These check figures or allow no failed request, so they have the machine to themselves.
 step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$logs/package"
 step "a floating address on two networks" cluster/tests/install/systemd.sh "$logs/package" two_networks.py

@@ -11,10 +11,10 @@ INSTALL = f"registryctl install web --on all --upload v1 --version v1 --director
 
 def new_host(site: Site, number: int, packages: str) -> Host:
     """Boots a machine, and installs the packages."""
-    keepalived = download(site, "keepalived")
-    # keepalived adds an address to the machine's own network namespace.
-    host = Host(site, number, packages, "--capability=CAP_NET_ADMIN", f"--bind-ro={keepalived}:/mnt")
-    host.run("DEBIAN_FRONTEND=noninteractive dpkg --force-unsafe-io -i flux_*.deb /mnt/*.deb")
+    mounts = [f"--bind-ro={download(site, package)}:/mnt/{package}" for package in ("keepalived", "nftables")]
+    # Both change the machine's own network namespace.
+    host = Host(site, number, packages, "--capability=CAP_NET_ADMIN", *mounts)
+    host.run("DEBIAN_FRONTEND=noninteractive dpkg --force-unsafe-io -i flux_*.deb /mnt/*/*.deb")
     return host
 
 

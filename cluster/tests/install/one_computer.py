@@ -59,7 +59,7 @@ class World:
 
     def boot(self, name: str, number: int) -> Host:
         """Starts a machine without flux, which the computer knows as `name`."""
-        mounts = [f"--bind-ro={download(self.site, package)}:/mnt/{package}" for package in ("keepalived", "sudo")]
+        mounts = [f"--bind-ro={download(self.site, package)}:/mnt/{package}" for package in ("keepalived", "nftables", "sudo")]
         host = self.hosts[name] = Host(self.site, number, self.packages, "--capability=CAP_NET_ADMIN", *mounts)
         self.plug(host.namespace, number)
         (host.root / "etc/hosts").write_text(f"127.0.0.1 localhost {host.name}\n10.0.0.1 {SITE}\n")

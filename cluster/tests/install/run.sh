@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Installs the package on scratch Debian machines and follows docs/reference/hosts.md and
 # docs/reference/manual-operation.md, checks that services are isolated, and runs the services of compose.yaml.
-# It also runs the guides' recipes for Python's servers, static files, databases and ufw.
+# It also runs the guides' recipes for Python's servers, static files, databases and ufw, and tests the hosts' firewalls.
 #
 #   cluster/tests/install/run.sh PACKAGE_DIRECTORY
 #
@@ -28,6 +28,7 @@ timeout --signal INT 600 python3 guide.py "$base" "$work/guide" "$packages"
 timeout --signal INT 600 python3 nginx.py "$base" "$work/nginx" "$packages"
 timeout --signal INT 600 python3 servers.py "$base" "$work/servers" "$packages"
 timeout --signal INT 600 python3 databases.py "$base" "$work/databases" "$packages"
+./systemd.sh "$packages" closed_ports_site.py
 debian_13=$(./base.sh 13)
 timeout --signal INT 900 python3 firewall.py "$debian_13" "$work/firewall" "$packages"
 timeout --signal INT 300 python3 compose.py "$base" "$work/compose" "$packages" "$work/compose.json"

@@ -26,14 +26,14 @@ cluster/tests/install/compose.sh -f $deploy/container/compose.yaml config --quie
 # systemd-analyze requires the units' programs to exist, and only warns about a misspelt setting.
 root=$(mktemp -d)
 trap 'rm -rf "$root"' EXIT
-for program in usr/bin/{registry-node,balancer,registryctl,flock} usr/sbin/keepalived usr/lib/flux/first-start bin/{kill,sh}; do
+for program in usr/bin/{registry-node,balancer,registryctl,flock} usr/sbin/{keepalived,nft} usr/lib/flux/first-start bin/{kill,sh}; do
     install -D /bin/true "$root/$program"
 done
 mkdir -p "$root/usr/lib/systemd"
 cp -r /lib/systemd/system "$root/usr/lib/systemd/"
 cp $deploy/systemd/*.{path,service,socket,timer} "$root/usr/lib/systemd/system/"
-findings=$(systemd-analyze verify --root "$root" --man=no flux-{registry,balancer,run@web,prepare@1,refresh,float,float-guard}.service \
-    flux-{balancer,prepare}.socket flux-internal@7090.socket flux-{refresh,backup}.timer flux-refresh.path 2>&1) ||
+findings=$(systemd-analyze verify --root "$root" --man=no flux-{registry,balancer,run@web,prepare@1,refresh,float,float-guard,firewall}.service \
+    flux-{balancer,prepare,firewall}.socket flux-internal@7090.socket flux-{refresh,backup}.timer flux-refresh.path 2>&1) ||
     findings+=" (failed)"
 [[ -z $findings ]] || { echo "systemd-analyze verify: $findings" && exit 1; }
 echo "The units, alert rules and compose file are valid."

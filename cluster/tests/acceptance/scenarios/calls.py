@@ -91,7 +91,8 @@ def django_calls_express(world: World) -> None:
 
 def express_calls_redis(world: World) -> None:
     first, second, third = world.hosts
-    print(third.run("registryctl install redis --internal --tcp-port 6379 -- redis-server --port '$PORT' --protected-mode no"))
+    command = "sh -c 'exec redis-server --bind $FLUX_LISTEN_IP --port $PORT --protected-mode no'"
+    print(third.run(f"registryctl install redis --internal --tcp-port 6379 -- {command}"))
     install_express(world, [first], "counter", "--uses redis")
     Images(first).push("boxed", "v1")
     with Engine(world.site, second) as engine:

@@ -11,7 +11,7 @@ use crate::config::differences;
 use crate::membership::{init, invite, join, recover, remove, reset};
 use crate::network::{address, ports, refresh};
 use crate::servers::{internal, libraries, reloaded};
-use crate::{backup, float, heartbeat, remote_server, service, upgrade};
+use crate::{backup, firewall, float, heartbeat, remote_server, service, upgrade};
 
 #[derive(Debug, Subcommand)]
 #[allow(missing_docs, reason = "clap would put doc comments in the help")]
@@ -65,6 +65,9 @@ pub enum HostsCommand {
     /// Let this host's balancer take a floating address whenever its holder fails.
     #[command(after_help = float::HELP)]
     Float(float::Float),
+    /// Show the ports of services that this host closes to the public, or admit further networks to them.
+    #[command(after_help = firewall::command::HELP)]
+    Firewall(firewall::command::Firewall),
     /// Let this node request a monitor's URL every minute, for as long as `doctor` finds no problem.
     #[command(after_help = heartbeat::HELP)]
     Heartbeat(heartbeat::Heartbeat),
@@ -131,6 +134,7 @@ pub fn examine<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Result<Vec<Ho
             outdated.chain(libraries::outdated_units(layout).await).chain(heartbeat::examine(layout).await);
         let of_host = outdated.map(|(message, remedy)| HostFinding::warning(message, remedy));
         let of_host = of_host.chain(Box::pin(float::examine(layout)).await);
+        let of_host = of_host.chain(Box::pin(firewall::examine(layout)).await);
         Ok(of_host.chain(Box::pin(service::findings::examine(layout)).await).collect())
     })
 }
@@ -163,6 +167,10 @@ pub fn run<'a>(
             Command::Hosts { command: Some(HostsCommand::Float(flags)) } => {
                 Box::pin(float::run(session, layout, flags)).await
             }
+            Command::Hosts { command: Some(HostsCommand::Firewall(flags)) } => match flags.serve {
+                true => Box::pin(firewall::server::run(session, layout)).await,
+                false => Box::pin(firewall::command::run(session, layout, flags)).await,
+            },
             Command::Hosts { command: Some(HostsCommand::Heartbeat(flags)) } => {
                 Box::pin(heartbeat::run(session, layout, flags)).await
             }

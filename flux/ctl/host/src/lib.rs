@@ -7,6 +7,7 @@
 //! | `service` | `install`, `describe`, `uninstall` and `exec` |
 //! | `upgrade`, `backup` | Upgrades, backups and restores |
 //! | `network`, `float` | A host's address and ports, and the floating address |
+//! | `firewall` | The nftables table that keeps the public from the ports of copies |
 //! | `heartbeat` | The requests that tell a monitor that the site is well |
 //! | `remote`, `remote_server` | `--on` and `--upload`, and the command that serves them on a host |
 //! | `servers` | The units of the node and the balancer |
@@ -22,6 +23,8 @@ mod backup;
 mod command;
 #[cfg(target_os = "linux")]
 mod config;
+#[cfg(target_os = "linux")]
+mod firewall;
 #[cfg(target_os = "linux")]
 mod float;
 #[cfg(target_os = "linux")]

@@ -36,6 +36,8 @@ pub enum HostsCommand {
     InRegistry(hosts::Command),
     /// Let the balancers of the hosts in --on take a floating address whenever its holder fails.
     Float(Afar),
+    /// Show the ports that the hosts in --on close to the public, or admit further networks to them.
+    Firewall(Afar),
     /// Let the nodes in --on request a monitor's URL every minute, for as long as `doctor` finds no problem.
     Heartbeat(Afar),
 }

@@ -88,6 +88,7 @@ enum Kind<'a> {
     Exec(&'a str),
     Uninstall(&'a str),
     Upgrade,
+    Firewall,
     Float,
     Heartbeat,
 }
@@ -107,6 +108,7 @@ impl<'a> Kind<'a> {
             ["describe", service, ..] if !service.starts_with('-') => Ok(Kind::Describe(service)),
             ["exec", service, ..] if !service.starts_with('-') => Ok(Kind::Exec(service)),
             ["upgrade", ..] => Ok(Kind::Upgrade),
+            ["hosts", "firewall", ..] => Ok(Kind::Firewall),
             ["hosts", "heartbeat", ..] => Ok(Kind::Heartbeat),
             ["hosts", ..] => Ok(Kind::Float),
             _ => usage(
@@ -129,7 +131,7 @@ impl<'a> Kind<'a> {
             Kind::Describe(service) | Kind::Exec(service) | Kind::Uninstall(service) => {
                 host.installed.iter().any(|it| it == service)
             }
-            Kind::Upgrade => true,
+            Kind::Upgrade | Kind::Firewall => true,
             Kind::Float => has_role(host, "balancer"),
             Kind::Heartbeat => has_role(host, "node"),
         }

@@ -7,6 +7,7 @@
 //! | `run_flags`, `routes` | The flags that `install` passes to `run`, and the routes among them |
 //! | `upkeep` | Its part in `reset` and `hosts address` |
 //! | `restore` | Installing it again from a backup |
+//! | `ports` | Its fixed port, for the firewall |
 //! | `prepare` | What its supervisor needs root for |
 //! | `restart`, `hold` | Its part of `upgrade` |
 //! | `unit`, `hints` | Applying its files, and explaining a failed start |
@@ -26,6 +27,7 @@ mod hints;
 mod hold;
 pub(super) mod install;
 mod nat;
+pub(super) mod ports;
 pub(super) mod prepare;
 pub(super) mod restart;
 pub(super) mod restore;

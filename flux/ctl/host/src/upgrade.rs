@@ -21,6 +21,7 @@ use tokio::signal::unix::{SignalKind, signal};
 
 use super::backup;
 use super::config::record::{NODE, Record, is_name};
+use super::firewall;
 use super::servers::running::State;
 use super::servers::turn::{self, Obstacle, Turns, wait};
 use super::servers::{checks, libraries, start};
@@ -85,6 +86,8 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
         // The steps below would wait for the registry, which may have no other node.
         require_running(&[(node::UNIT.to_owned(), Box::pin(node::state(session, flags.deadline)).await?)])?;
     }
+    Box::pin(firewall::trial::require_no_outside_callers(session, layout)).await?;
+    Box::pin(firewall::enable(session, layout, &mut changes)).await?;
     let services = services(layout)?;
     let needs_token = operator.is_none() && !services.is_empty();
     let client = match needs_token {
@@ -100,7 +103,10 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
         // Its secret ends with this process, and the next upgrade revokes it too.
         let _ = Box::pin(session.call(request)).await;
     }
+    // A supervisor of the earlier release may have started a copy since.
+    let closed = Box::pin(firewall::close_running(layout)).await;
     let units = units?;
+    closed?;
     let result = Box::pin(backup::enable(session, layout, &mut changes)).await;
     let result = result.and_then(|()| metrics::enable(session, layout, &mut changes, &record));
     changes.end(session, result).await?;

@@ -170,7 +170,7 @@ impl Container {
             if !words.has_host_network() {
                 listen = (Ipv4Addr::UNSPECIFIED, flags.container_port.unwrap_or(instance.port)).into();
                 let published = Published::find(flags, instance, &session.endpoints).await?;
-                if !self.image.has_warned.replace(true) {
+                if !flags.is_behind_firewall() && !self.image.has_warned.replace(true) {
                     published.warning().iter().for_each(|text| session.log(text));
                 }
                 own.extend(published.flags(instance.port, listen.port()));
@@ -345,7 +345,7 @@ pub(crate) async fn preview(
     engine_variables(&words, &Launch { environment: Vec::new(), ..launch.clone() }, variables)
         .map_err(|what| CliError::Usage { what, hint: String::new() })?;
     passing_login(&launch).iter().for_each(|text| session.log(text));
-    if !words.has_host_network() && !flags.is_worker() {
+    if !words.has_host_network() && !flags.is_worker() && !flags.is_behind_firewall() {
         let instance = flags.instance.build(local_host(endpoints).await.as_deref(), Some(1), TTL_DEFAULT);
         // The files of --root may be meant for another machine, where the address can be found.
         if let Ok(instance) = instance

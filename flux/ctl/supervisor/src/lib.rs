@@ -48,6 +48,7 @@ pub use self::event_loop::control::{ask_for_handover, ignore_lost_balancers};
 pub use self::event_loop::handover::{Refusal as HandoverRefusal, check as check_handover};
 pub use self::event_loop::readiness::UnitStatus;
 pub use self::process::family::take_over_process;
+pub use self::process::firewall;
 pub use self::release::calls::make_internal;
 use self::settings::flags::HELP;
 pub use self::settings::flags::Run;

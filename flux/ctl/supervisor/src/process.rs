@@ -2,6 +2,7 @@
 
 pub(crate) mod child;
 pub(crate) mod family;
+pub mod firewall;
 pub(crate) mod grace;
 pub(crate) mod listener;
 pub(crate) mod oom;

@@ -49,7 +49,7 @@ image inspect shop:v2
 ps --all --filter label=LABEL --format {{{{.Names}}}}
 ps --all --filter label=LABEL --format {{{{.Names}}}}
 rm --force flux-web-left
-run --name NAME --label LABEL --publish 127.0.0.1:{port}:3000 --env PORT=3000 --env FLUX_LISTEN=0.0.0.0:3000 \
+run --name NAME --label LABEL --publish 127.0.0.1:{port}:3000 --env PORT=3000 --env FLUX_LISTEN_IP=0.0.0.0 --env FLUX_LISTEN=0.0.0.0:3000 \
 --env FLUX_SERVICE=web --env FLUX_ENDPOINTS={} --env FLUX_VERSION=v2 \
 --env A=b shop:v2 server --fast
 stop -t 10 NAME

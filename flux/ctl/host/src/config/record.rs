@@ -239,6 +239,11 @@ impl Record {
         if matches!(self.origin, Origin::Init { .. }) { "init" } else { "join" }
     }
 
+    /// Returns whether this host's `join` has not finished.
+    pub(crate) fn is_joining(&self) -> bool {
+        self.pending.is_some() && matches!(self.origin, Origin::Join { .. })
+    }
+
     pub(crate) fn has(&self, role: &str) -> bool {
         self.roles.iter().any(|own| own == role)
     }

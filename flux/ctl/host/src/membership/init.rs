@@ -24,6 +24,7 @@ use crate::config::files::Files;
 use crate::config::invitation::Invitation;
 use crate::config::record::{BALANCER, Cluster, ConsulApi, HostFlags, NODE, Origin, Record, SERVICES};
 use crate::config::shared::Shared;
+use crate::firewall;
 use crate::remote::setup::SetupFlags;
 use crate::servers::{checks, start};
 use crate::system::changes::Changes;
@@ -144,6 +145,7 @@ async fn set_up(
         changes.are_kept = true;
     }
     start::start(session, layout, changes, &record).await?;
+    Box::pin(firewall::set_up(session, layout, changes, &record)).await?;
     if layout.is_system {
         changes.remove(layout::SEED)?;
     }

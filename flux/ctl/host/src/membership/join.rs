@@ -26,6 +26,7 @@ use crate::backup::{key, rights};
 use crate::config::files::Files;
 use crate::config::invitation::Invitation;
 use crate::config::record::{BALANCER, Cluster, ConsulApi, HostFlags, Limits, NODE, Origin, Pending, Record};
+use crate::firewall;
 use crate::servers::{checks, start};
 use crate::system::changes::Changes;
 
@@ -144,6 +145,7 @@ impl Joining<'_> {
             ));
         }
         start::start(session, self.layout, changes, &old).await?;
+        Box::pin(firewall::set_up(session, self.layout, changes, &old)).await?;
         Ok(old)
     }
 
@@ -293,6 +295,7 @@ impl Joining<'_> {
         restore::write_files(session, changes, &files, self.backup)?;
         // The user must be able to correct a saved setting that does not suit this host.
         changes.are_kept |= self.backup.is_some();
+        Box::pin(firewall::set_up(session, self.layout, changes, record)).await?;
         start::start(session, self.layout, changes, record).await
     }
 

@@ -19,6 +19,7 @@ use serde_json::json;
 use super::{recover, remove};
 use crate::config::files::INTERNAL_SOCKETS;
 use crate::config::record::{NODE, Record};
+use crate::firewall;
 use crate::network::{address, refresh};
 use crate::servers::{checks, start};
 use crate::service::upkeep;
@@ -29,6 +30,9 @@ use crate::system::{confirm, failpoint, units};
 const DELETED: &[&str] = &[
     layout::NODE_STATE,
     layout::BALANCER_STATE,
+    firewall::state::SETTINGS,
+    firewall::state::STATE_DIRECTORY,
+    firewall::state::RUNTIME_DIRECTORY,
     layout::CA_KEY,
     layout::NODE_KEY,
     layout::ROOT_TOKEN,
@@ -113,6 +117,8 @@ async fn reset(
             start::HEARTBEAT_TIMER,
             "flux-balancer.socket",
             "flux-balancer",
+            firewall::SOCKET_UNIT,
+            firewall::UNIT,
         ],
     )
     .await?;

@@ -40,7 +40,7 @@ pub(super) async fn install(
     match try_install(package, Some("--no-install-recommends")).await {
         Ok(()) => {
             session.log(
-                "warning: the recommended packages cannot be installed; a floating address needs keepalived",
+                "warning: the recommended packages cannot be installed; a floating address needs keepalived, and a public address needs nftables",
             );
             Ok(())
         }

@@ -237,14 +237,22 @@ fn addresses() -> Vec<IpAddr> {
 
 /// Like [`addresses`], with their networks.
 pub(crate) fn own_addresses() -> Vec<OwnAddress> {
+    addresses_on(|interface| !is_local_bridge(interface))
+}
+
+/// Returns this host's addresses on the bridges of its containers and virtual machines.
+pub(crate) fn bridge_addresses() -> Vec<OwnAddress> {
+    addresses_on(is_local_bridge)
+}
+
+fn is_local_bridge(name: &str) -> bool {
+    // Docker names the bridge of a network after twelve digits of its id.
+    let is_of_docker = name.strip_prefix("br-").is_some_and(|id| id.len() == 12 && hex::decode(id).is_ok());
+    is_of_docker || LOCAL_BRIDGES.iter().any(|prefix| name.starts_with(prefix))
+}
+
+fn addresses_on(is_wanted: impl Fn(&str) -> bool) -> Vec<OwnAddress> {
     let usable = |interface: InterfaceAddress| {
-        let name = &interface.interface_name;
-        // Docker names the bridge of a network after twelve digits of its id.
-        let is_of_docker =
-            name.strip_prefix("br-").is_some_and(|id| id.len() == 12 && hex::decode(id).is_ok());
-        if is_of_docker || LOCAL_BRIDGES.iter().any(|prefix| name.starts_with(prefix)) {
-            return None;
-        }
         let address = interface.address.filter(|_| interface.flags.contains(InterfaceFlags::IFF_UP))?;
         let v4 =
             address.as_sockaddr_in().map(|v4| v4.ip()).filter(|ip| !ip.is_link_local()).map(IpAddr::from);
@@ -263,5 +271,6 @@ pub(crate) fn own_addresses() -> Vec<OwnAddress> {
             is_private: flux_supervisor::is_private(address),
         })
     };
-    getifaddrs().into_iter().flatten().filter_map(usable).collect()
+    let interfaces = getifaddrs().into_iter().flatten();
+    interfaces.filter(|interface| is_wanted(&interface.interface_name)).filter_map(usable).collect()
 }

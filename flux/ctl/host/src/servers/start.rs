@@ -8,7 +8,7 @@ use flux_session::host::layout::{self, Layout};
 use flux_session::{CliError, Session};
 use tokio::time::{Instant, sleep};
 
-use crate::config::record::{NODE, Origin, Record};
+use crate::config::record::{NODE, Record};
 use crate::system::changes::Changes;
 use crate::system::units;
 
@@ -40,7 +40,7 @@ pub(crate) async fn start(
     layout.connect(session, &layout.endpoints()?)?;
     reload_units().await?;
     // A joining node starts last. It may make others voters, which a later failure could not undo.
-    let is_joining = record.pending.is_some() && matches!(record.origin, Origin::Join { .. });
+    let is_joining = record.is_joining();
     if record.has(NODE) && !is_joining {
         Box::pin(start_node(session, changes, record)).await?;
     }

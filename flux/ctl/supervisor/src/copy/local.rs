@@ -9,11 +9,11 @@ use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
 
 use crate::copy::health::{self, Prober};
-use crate::copy::machine::{Machine, Program, Reservation, Startable};
+use crate::copy::machine::{Machine, Program, Purpose, Reservation, Startable};
 use crate::copy::running::Running;
 use crate::process::child::Stopped;
 use crate::process::family::Family;
-use crate::process::listener;
+use crate::process::{firewall, listener};
 use crate::system::address;
 
 pub(crate) struct LocalMachine(pub Rc<Family>);
@@ -25,6 +25,9 @@ impl Machine for LocalMachine {
         what: Startable<'a>,
     ) -> LocalBoxFuture<'a, Result<Rc<dyn Program>, CliError>> {
         Box::pin(async move {
+            if let Purpose::Copy(_, Some(instance)) = what.purpose {
+                Box::pin(firewall::announce(session, &what.release.launch.flags, instance)).await?;
+            }
             let running =
                 Box::pin(Running::start(session, &self.0, what.release, what.purpose, what.name)).await?;
             Ok(Rc::new(running) as Rc<dyn Program>)
@@ -34,6 +37,10 @@ impl Machine for LocalMachine {
     fn free_port(&self, preferred: Option<u16>) -> io::Result<(u16, Reservation)> {
         let (port, claim) = address::free_port(preferred)?;
         Ok((port, Box::new(claim)))
+    }
+
+    fn claim_port(&self, port: u16) -> Reservation {
+        Box::new(address::claim_port(port).ok())
     }
 
     fn is_taken<'a>(&'a self, instance: &'a Instance) -> LocalBoxFuture<'a, bool> {

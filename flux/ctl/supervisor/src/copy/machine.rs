@@ -25,6 +25,11 @@ pub trait Machine {
     /// Returns `preferred` if it is free, and otherwise another port.
     fn free_port(&self, preferred: Option<u16>) -> io::Result<(u16, Reservation)>;
 
+    /// Shows the host that a copy has a port that [`Machine::free_port`] has not chosen.
+    fn claim_port(&self, _port: u16) -> Reservation {
+        Box::new(())
+    }
+
     /// Returns whether another process keeps listening at the address of `instance`.
     fn is_taken<'a>(&'a self, instance: &'a Instance) -> LocalBoxFuture<'a, bool>;
 
@@ -32,7 +37,7 @@ pub trait Machine {
     fn prober(&self, host: &str) -> Box<dyn Prober>;
 }
 
-/// Keeps the other supervisors of the host from choosing a port, until it is dropped.
+/// Keeps the other supervisors of the host from choosing a port, and its firewall from forgetting it, until it is dropped.
 pub type Reservation = Box<dyn Any>;
 
 /// A program to start.

@@ -1,6 +1,7 @@
 //! Finds out whose listener is on an instance's port. Another process may take the port while the program starts, and
 //! pass its health check.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -70,13 +71,25 @@ fn is_among(process: &Process, names: &[&str]) -> bool {
     process.name.split(['-', '.']).next().is_some_and(|word| names.contains(&word))
 }
 
-/// Returns the inodes of the listeners that get the connections to the instance's address.
-pub(crate) fn sockets(instance: &Instance) -> Vec<u64> {
+/// Returns the address and the inode of each TCP listener of this machine.
+fn all() -> impl Iterator<Item = (SocketAddr, u64)> {
     let tables = ["/proc/net/tcp", "/proc/net/tcp6"].into_iter().filter_map(|path| File::open(path).ok());
     // The kernel lists the listeners before the connections, of which there may be very many.
-    let rows =
-        tables.flat_map(|file| BufReader::new(file).lines().skip(1).map_while(|line| parse(&line.ok()?)));
-    let listeners: Vec<_> = rows.filter(|(address, _)| address.port() == instance.port).collect();
+    tables.flat_map(|file| BufReader::new(file).lines().skip(1).map_while(|line| parse(&line.ok()?)))
+}
+
+/// Returns the inodes of this machine's TCP listeners, on any address.
+pub fn listeners_by_port() -> BTreeMap<u16, Vec<u64>> {
+    let mut ports: BTreeMap<u16, Vec<u64>> = BTreeMap::new();
+    for (address, inode) in all() {
+        ports.entry(address.port()).or_default().push(inode);
+    }
+    ports
+}
+
+/// Returns the inodes of the listeners that get the connections to the instance's address.
+pub(crate) fn sockets(instance: &Instance) -> Vec<u64> {
+    let listeners: Vec<_> = all().filter(|(address, _)| address.port() == instance.port).collect();
     let host = instance.host.parse::<IpAddr>().ok().map(|ip| ip.to_canonical());
     // The kernel prefers the exact address to a wildcard, and IPv4 to IPv6. A host name may mean any address.
     let rank = |address: &SocketAddr| match (address.ip().to_canonical(), host) {

@@ -2,12 +2,37 @@
 
 use std::ffi::OsString;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
 
 use flux_client::Instance;
 use flux_client::internal::{ENDPOINTS_VARIABLE, LISTEN_VARIABLE, SERVICE_VARIABLE};
 use flux_session::Session;
 
+use crate::settings::flags::{Port, Run};
 use crate::settings::host_address::is_own;
+
+/// The variable for programs that take the address to listen on without its port.
+pub(crate) const LISTEN_IP_VARIABLE: &str = "FLUX_LISTEN_IP";
+
+/// The address of `flux-firewall.socket`.
+pub(crate) const FIREWALL_SOCKET: &str = "/run/flux-firewall.socket";
+
+impl Run {
+    /// Returns the number in `--port`.
+    pub fn fixed_port(&self) -> Option<u16> {
+        if let Some(Port::Fixed(port)) = self.port() { Some(port) } else { None }
+    }
+
+    /// Returns whether only the cluster is meant to connect to the port of a copy.
+    pub fn has_private_port(&self) -> bool {
+        self.internal || self.port() == Some(Port::Auto)
+    }
+
+    /// Returns whether this host's firewall keeps the public from the port of a copy.
+    pub(crate) fn is_behind_firewall(&self) -> bool {
+        self.has_private_port() && Path::new(FIREWALL_SOCKET).exists()
+    }
+}
 
 /// Returns the address on which a program in this host's network receives the requests for `instance`. A name or the
 /// address of a gateway does not show where they arrive, so the result is then the unspecified address.
@@ -21,14 +46,15 @@ pub(crate) fn listen_address(instance: &Instance) -> SocketAddr {
     SocketAddr::new(ip, instance.port)
 }
 
-/// Returns `PORT`, and the variables from which the SDK learns that it is supervised.
+/// Returns where to listen, and the variables from which the SDK learns that it is supervised.
 pub(crate) fn variables(
     session: &Session<'_>,
     service: &str,
     listen: SocketAddr,
-) -> [(&'static str, String); 4] {
+) -> [(&'static str, String); 5] {
     [
         ("PORT", listen.port().to_string()),
+        (LISTEN_IP_VARIABLE, listen.ip().to_string()),
         (LISTEN_VARIABLE, listen.to_string()),
         (SERVICE_VARIABLE, service.to_owned()),
         (ENDPOINTS_VARIABLE, session.endpoints.join(",")),

@@ -11,6 +11,7 @@ use futures_util::future::LocalBoxFuture;
 
 use crate::settings::flags::Run;
 use crate::settings::launch::{Launch, VERSION_VARIABLE, with_version};
+use crate::settings::port::LISTEN_IP_VARIABLE;
 
 /// The limit for all names and values together. By default, Linux allows 2 MiB for a program's arguments and environment.
 const TOTAL_BYTES_MAX: usize = 1 << 20;
@@ -81,7 +82,8 @@ impl Variables {
     pub(crate) fn warnings(&self, flags: &Run) -> impl Iterator<Item = String> {
         let has_version = flags.follow || flags.image.is_some() && !flags.instance.version.is_empty();
         let is_own = move |name: &str| {
-            ["PORT", LISTEN_VARIABLE, SERVICE_VARIABLE, ENDPOINTS_VARIABLE].contains(&name)
+            ["PORT", LISTEN_VARIABLE, LISTEN_IP_VARIABLE, SERVICE_VARIABLE, ENDPOINTS_VARIABLE]
+                .contains(&name)
                 && !flags.is_worker()
                 || name == VERSION_VARIABLE && has_version
         };

@@ -20,6 +20,9 @@ const PORT_RELEASE_WAIT: Duration = Duration::from_secs(2);
 /// How many ports are tried for `--port auto`.
 const PORT_ATTEMPTS_MAX: usize = 100;
 
+/// The start of the name that claims a port.
+const PORT_CLAIM: &str = "registryctl-port/";
+
 /// A name that no other `run` of this machine can take until it is dropped, or this process ends.
 pub(crate) struct Claim(UnixDatagram);
 
@@ -55,7 +58,23 @@ pub(crate) fn free_port(mut preferred: Option<u16>) -> io::Result<(u16, Option<C
 }
 
 pub(crate) fn claim_port(port: u16) -> io::Result<Claim> {
-    Claim::new(&format!("registryctl-port/{port}"))
+    Claim::new(&format!("{PORT_CLAIM}{port}"))
+}
+
+/// Returns whether a copy has `port`, even if its program does not listen yet.
+pub fn is_claimed(port: u16) -> bool {
+    let connect = || {
+        UnixDatagram::unbound()?
+            .connect_addr(&net::SocketAddr::from_abstract_name(format!("{PORT_CLAIM}{port}"))?)
+    };
+    !connect().is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
+}
+
+/// Returns the ports that the supervisors of this machine have claimed. Any local user can add one.
+pub fn claimed_ports() -> Vec<u16> {
+    let table = std::fs::read("/proc/net/unix").unwrap_or_default();
+    let port = |row: &str| row.split_once(" @")?.1.strip_prefix(PORT_CLAIM)?.parse().ok();
+    String::from_utf8_lossy(&table).lines().filter_map(port).collect()
 }
 
 /// Returns whether another process keeps listening on the port. It would pass the child's health check.

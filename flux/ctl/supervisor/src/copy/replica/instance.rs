@@ -18,7 +18,7 @@ pub(super) async fn next_instance(
     launch: &Launch,
     version: String,
     last_port: Option<u16>,
-) -> Result<(Instance, Option<Reservation>), CliError> {
+) -> Result<(Instance, Reservation), CliError> {
     let flags = &launch.flags.instance;
     let (port, reservation) = next_port(context, launch, last_port)?;
     let is_named = flags.host.is_some() || flags.url.is_some();
@@ -40,6 +40,7 @@ pub(super) async fn next_instance(
             hint: "stop that process, or use another --port".to_owned(),
         });
     }
+    let reservation = reservation.unwrap_or_else(|| context.machine.claim_port(instance.port));
     Ok((instance, reservation))
 }
 

@@ -18,7 +18,7 @@ use crate::copy::context::{Event, Identity};
 use crate::copy::health::Check;
 use crate::copy::machine::{Program, Reservation};
 use crate::copy::registration::CopyRegistration;
-use crate::system::address::claim_port;
+use crate::settings::port::listen_address;
 
 /// The pause between health checks of a starting copy. It grows to ten times this.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -39,7 +39,7 @@ pub(super) struct Server<'a, 's> {
     was_healthy: bool,
     /// Whether it has come from a handover, and has not been checked since.
     is_adopted: bool,
-    _claim: Option<Reservation>,
+    _claim: Reservation,
 }
 
 impl<'a, 's> Server<'a, 's> {
@@ -56,8 +56,8 @@ impl<'a, 's> Server<'a, 's> {
 
     /// Continues with an instance that is registered.
     pub fn adopt(replica: &Replica<'a, 's>, instance: Instance) -> Result<Server<'a, 's>, CliError> {
-        let claim = Box::new(claim_port(instance.port).ok());
-        let mut server = Server::at(replica, instance, Some(claim))?;
+        let claim = replica.context.machine.claim_port(instance.port);
+        let mut server = Server::at(replica, instance, claim)?;
         server.entry.adopt();
         Ok(Server { was_healthy: true, is_adopted: true, ..server })
     }
@@ -65,7 +65,7 @@ impl<'a, 's> Server<'a, 's> {
     fn at(
         replica: &Replica<'a, 's>,
         instance: Instance,
-        claim: Option<Reservation>,
+        claim: Reservation,
     ) -> Result<Server<'a, 's>, CliError> {
         let Replica { context, release, start, slot, .. } = replica;
         let (session, launch) = (context.session, &release.launch);
@@ -157,7 +157,8 @@ impl<'a, 's> Server<'a, 's> {
                     }
                 },
                 Err(reason) if running.is_only_on_loopback(&entry.instance) => {
-                    format!("{reason}; the program listens only on loopback, so give it the address 0.0.0.0")
+                    let ip = listen_address(&entry.instance).ip();
+                    format!("{reason}; the program listens only on loopback, so give it the address {ip}")
                 }
                 Err(reason) => reason,
             };
