@@ -28,7 +28,7 @@ timeout --signal INT 600 python3 guide.py "$base" "$work/guide" "$packages"
 timeout --signal INT 600 python3 nginx.py "$base" "$work/nginx" "$packages"
 timeout --signal INT 600 python3 servers.py "$base" "$work/servers" "$packages"
 timeout --signal INT 600 python3 databases.py "$base" "$work/databases" "$packages"
-./systemd.sh "$packages" closed_ports_site.py
+./systemd.sh "$packages" closed_ports_site.py monitoring.py
 debian_13=$(./base.sh 13)
 timeout --signal INT 900 python3 firewall.py "$debian_13" "$work/firewall" "$packages"
 timeout --signal INT 300 python3 compose.py "$base" "$work/compose" "$packages" "$work/compose.json"

@@ -71,7 +71,7 @@ class Cluster:
         host = self.b
         shutil.copy("/usr/bin/prometheus", host.root / "usr/bin")
         host.run("useradd --system prometheus; mkdir /etc/prometheus; echo 'global: {}' >/etc/prometheus/prometheus.yml")
-        host.run(block("monitor.md", "registryctl prometheus").splitlines()[1])
+        host.run(block("monitor.md", "registryctl prometheus").splitlines()[2])
         host.run("systemd-run -u prometheus --uid prometheus prometheus --config.file /etc/prometheus/prometheus.yml --storage.tsdb.path /tmp/tsdb")
         api = "curl -s http://127.0.0.1:9090/api/v1"
         eventually("three nodes and four balancers are scraped", lambda: host.output(f"{api}/targets").count('"health":"up"') == 7)

@@ -73,10 +73,10 @@ def monitored(world: World) -> Iterator[Monitor]:
     with Monitor() as monitor:
         threading.Thread(target=monitor.serve_forever, daemon=True).start()
         [config] = re.findall(r"# /etc/prometheus/alertmanager.yml\n(.*?)```", PAGE.read_text(), re.DOTALL)
+        arguments = "; ".join(re.findall(r"(?m)^echo 'ARGS=.*", PAGE.read_text()))
         (computer.root / "etc/prometheus/alertmanager.yml").write_text(config.replace("https://alerts.example.com", monitor.url))
         output = computer.run(f"""
-            # Without a default route, Alertmanager finds no address for its peers.
-            echo 'ARGS=--cluster.listen-address=' >/etc/default/prometheus-alertmanager
+            {arguments}
             registryctl prometheus /etc/prometheus --force
             systemctl restart prometheus prometheus-alertmanager
             registryctl hosts heartbeat {monitor.url}/{monitor.secret} --on all
