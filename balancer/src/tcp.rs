@@ -94,11 +94,16 @@ pub async fn serve(worker: Rc<Worker>, client: TcpClient) {
                 if let StreamKind::Tcp(activity) = &mut drain.kind {
                     activity.observe(relay.bytes(), relay.is_answered(), crate::clock::now());
                     // The endpoint's drain needs to know this at its start, before this task hears of it.
-                    if activity.idle_for(idle_time).is_some_and(|at| idle_timer.poll(cx, at).is_ready()) {
-                        idle_timer.clear();
-                        busy = None;
-                    } else if busy.is_none() {
-                        busy = Some(endpoint.connections.count_busy());
+                    let is_busy = match activity.idle_for(idle_time) {
+                        Some(at) if idle_timer.poll(cx, at).is_pending() => true,
+                        // An expired timer would wake the task on every tick.
+                        idle_at => {
+                            idle_timer.clear();
+                            idle_at.is_none()
+                        }
+                    };
+                    if is_busy != busy.is_some() {
+                        busy = is_busy.then(|| endpoint.connections.count_busy());
                     }
                 }
                 // A byte stream has no boundary to wait for.
