@@ -499,6 +499,8 @@ async fn standby_begins_once_the_recorded_version_is_healthy() {
     let registry = pauses::registry().await;
     let (old, new) = (Backend::start("v1"), Backend::start("v2"));
     registry.register_as("v1", &old.url(), &json!({"version": "v1"}));
+    // Without this, the balancer could be waiting in the older call for settings, which has no standby.
+    registry.deploys().set_deploy(json!({"service": "web"}));
     let lb = Balancer::spawn(&[], &config(&registry, "healthCheckInterval: 100ms\n")).await;
     lb.wait_for_check("v1").await;
     let settings = json!({"service": "web", "traffic": {"v1": 0, "v2": 100}, "standbyVersion": "v1"});

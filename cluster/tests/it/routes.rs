@@ -16,6 +16,8 @@ use tokio::process::Command;
 use crate::support::{EXE, TIMEOUT, balancers, get_json, options, rest_urls, with_cluster};
 
 const CONFIG: &str = "\
+# Only a proxy in front can make a request to these plain listeners secure.
+trustedProxies: [192.0.2.1]
 registryRoutes: true
 tagRoutes: { formats: [traefik, fabio], hosts: ['*.test'] }
 routes:

@@ -26,7 +26,9 @@ async fn instance(version: &str, status: StatusCode) -> Instance {
 
 #[test]
 fn a_release_that_passes_its_health_check_but_fails_requests_is_reported() {
-    with_cluster(cluster::Options { backends: 0, ..steady(options("traffic")) }, async |cluster| {
+    // The exact counts need a strategy that neither avoids the failing instance nor repeats its requests.
+    let strategy = Some("round_robin".to_owned());
+    with_cluster(cluster::Options { backends: 0, strategy, ..steady(options("traffic")) }, async |cluster| {
         let (client, mut registrations) = (client(cluster), Vec::new());
         for (version, status) in [("v1", StatusCode::OK), ("v2", StatusCode::INTERNAL_SERVER_ERROR)] {
             registrations

@@ -44,7 +44,7 @@ fn killed_restores_rebuild_the_site_at_other_addresses() {
         old.ctl("token create ci --grant deploy:web").await.ok();
         old.ctl("kv put colour blue").await.ok();
         let settings = "etc/flux/balancer.yaml";
-        fs::write(old.path(settings), old.read(settings).replace("size: 100", "size: 77")).expect("writable");
+        fs::write(old.path(settings), old.read(settings) + "queue: { size: 77 }\n").expect("writable");
         let client = "etc/flux/client.env";
         fs::write(old.path(client), format!("{}FLUX_HOST_ADDRESS={}\n", old.read(client), old.address))
             .expect("writable");

@@ -63,6 +63,8 @@ fn unpack(release: &str, test: &str) -> Machine {
         let text = String::from_utf8(bytes).expect("the files are text");
         text.replace("@ROOT@", &machine.root.to_string_lossy())
             .replace(ADDRESS, &machine.address.to_string())
+            // The balancer names this upgrade step, and does not start without it.
+            .replace("\nstreamDrainTimeout:", "\nreconnectAfter:")
             .into_bytes()
     };
     copy_tree(&fixture.join("root"), &machine.root, &moved);
