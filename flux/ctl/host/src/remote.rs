@@ -33,7 +33,7 @@ use std::path::PathBuf;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use flux_commands::Command;
-use flux_session::files::dotenv::{self, Variable};
+use flux_session::files::dotenv::{self, ByName, Variable};
 use flux_session::output::console::printable;
 use flux_session::output::line;
 use flux_session::registry::host_list::{self, has_role};
@@ -253,15 +253,17 @@ impl OnHosts {
     fn variables(&self) -> Result<Sent, CliError> {
         let invalid = |what| CliError::Usage { what, hint: String::new() };
         let mut sent = Sent { has_files: !self.env_file.is_empty(), ..Sent::default() };
+        let mut of_files = ByName::new();
         for path in &self.env_file {
-            let found = dotenv::read(path)
+            let found = dotenv::read(path, &of_files)
                 .map_err(|error| invalid(format!("cannot use --env-file {}: {error}", path.display())))?;
             if found.is_empty() {
                 sent.empty_file = Some(path.display().to_string());
             }
-            sent.variables
-                .extend(found.into_iter().map(|it| Variable { comment: VARIABLES_SOURCE.to_owned(), ..it }));
+            of_files.extend(found);
         }
+        let sourced = |variable| Variable { comment: VARIABLES_SOURCE.to_owned(), ..variable };
+        sent.variables.extend(of_files.into_values().map(sourced));
         for (word, number) in self.env.iter().zip(1..) {
             sent.variables
                 .push(Variable::of_flag(word, number, |name| std::env::var(name).ok()).map_err(invalid)?);

@@ -18,7 +18,7 @@ mod volumes;
 use std::cell::OnceCell;
 use std::ffi::OsString;
 use std::io::{self, IsTerminal};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
@@ -77,6 +77,16 @@ pub(crate) struct Container {
     environment: Environment,
     /// Shows other `run` commands that the container is not a leftover.
     claim: Claim,
+}
+
+impl Image {
+    /// Returns the address on which the program listens inside the container of `instance`.
+    pub fn listen_address(&self, instance: &Instance) -> SocketAddr {
+        if self.words.has_host_network() {
+            return port::listen_address(instance);
+        }
+        (Ipv4Addr::UNSPECIFIED, self.engine.launch.flags.container_port.unwrap_or(instance.port)).into()
+    }
 }
 
 impl Container {
@@ -166,9 +176,8 @@ impl Container {
         }
         let mut words = words.with_volumes(&named);
         if let Job::Service(_, Some(instance)) = job {
-            let mut listen = port::listen_address(instance);
+            let listen = self.image.listen_address(instance);
             if !words.has_host_network() {
-                listen = (Ipv4Addr::UNSPECIFIED, flags.container_port.unwrap_or(instance.port)).into();
                 let published = Published::find(flags, instance, &session.endpoints).await?;
                 if !flags.is_behind_firewall() && !self.image.has_warned.replace(true) {
                     published.warning().iter().for_each(|text| session.log(text));

@@ -5,9 +5,9 @@ pub(crate) mod calls;
 use std::ffi::{OsStr, OsString};
 use std::rc::Rc;
 
+use flux_client::Instance;
 use flux_plan::Cause;
 use flux_records::{Digests, PinnedImage};
-use flux_session::files::dotenv::Variable;
 use flux_session::registry::digests::{self, Setup};
 use flux_session::{CliError, Session};
 use nix::unistd::geteuid;
@@ -17,9 +17,9 @@ use crate::process::family::Family;
 use crate::process::oom::Rank;
 use crate::settings::flags::Run;
 use crate::settings::launch::{Launch, VERSION_VARIABLE};
+use crate::settings::port;
 use crate::settings::variables::Variables;
-use crate::state::fallback;
-use crate::state::inheritance;
+use crate::state::{fallback, files, inheritance};
 
 #[derive(Clone)]
 pub(crate) struct Release {
@@ -70,7 +70,13 @@ impl Release {
             false => CliError::Usage { what, hint: String::new() },
         };
         let serving = serving.filter(|_| cause != Cause::Start);
-        let mut read = Variables::read(&launch, &version).await;
+        let earlier_names = match &serving {
+            Some(serving) => Some(serving.given.by_name.keys().cloned().collect()),
+            None => files::last_variable_names(&launch),
+        };
+        let mut read = Variables::read(&launch, &version).await.and_then(|read| {
+            read.require_not_emptied(earlier_names.as_deref().unwrap_or_default()).map(|()| read)
+        });
         if cause == Cause::Start {
             read = fallback::choose(session, &launch, read, failed_starts);
         }
@@ -122,6 +128,19 @@ impl Release {
             let added = Box::pin(calls::variables(session, &launch, image.as_deref(), is_set)).await;
             variables.extend(added.map_err(invalid)?);
         }
+        let variables = variables.expanded(&launch.flags, &[]).map_err(invalid)?;
+        // A service that has served here must also start after a boot or for a rollback.
+        let has_served = earlier_names.is_some() || files::last_version(&launch).is_ok();
+        match variables.require_expanded(&launch.flags) {
+            Err(what) if !has_served || may_refuse && cause != Cause::Start => {
+                if let Some(serving) = &serving {
+                    fallback::note_trial(session, &launch, Some(&given), &serving.given, false);
+                }
+                return Err(invalid(what));
+            }
+            Err(what) => notes.push(what),
+            Ok(()) => {}
+        }
         let rank = (image.is_none() && launch.is_installed()).then(|| Rc::new(Rank::new(family)));
         let release = Release {
             launch,
@@ -153,6 +172,7 @@ impl Release {
             version: self.version.clone(),
             launch: self.launch.save(),
             variables: self.variables.pairs().map(|(name, value)| (name.into(), value.into())).collect(),
+            references: self.variables.references(),
             engine_variables: self.engine_variables.clone(),
             image: self.image.as_ref().map(|image| image.save()),
             digests: self.digests,
@@ -169,8 +189,7 @@ impl Release {
     ) -> Result<Release, CliError> {
         let (launch, version) = (Launch::restore(&saved.launch, own)?, saved.version.clone());
         let launch = Rc::new(if launch.flags.follow { launch.at(&version, follower)? } else { launch });
-        let (mut variables, pairs) = (Variables::default(), saved.variables.clone().into_iter());
-        variables.extend(pairs.map(|(name, value)| Variable { name, value, ..Variable::default() }));
+        let variables = Variables::stored(saved.variables.clone(), &saved.references);
         let image = match &saved.image {
             Some(image) => Some(Rc::new(Image::new(family, &launch, &version)?.restore(image)?)),
             None => None,
@@ -200,20 +219,38 @@ impl Release {
     pub async fn record(&self, session: &Session<'_>) {
         self.rank.iter().for_each(|rank| rank.end_trial());
         fallback::note_serving(&self.launch, &self.given);
+        files::keep_variable_names(session, &self.launch, self.given.by_name.keys().cloned().collect()).await;
         if let Some(image) = &self.image {
             Box::pin(image.record(session)).await;
         }
     }
 
+    /// Returns the user's variables for the copy that is registered as `instance`, or else for a worker or a command.
+    pub fn variables_for(
+        &self,
+        session: &Session<'_>,
+        instance: Option<&Instance>,
+    ) -> Result<Variables, CliError> {
+        let mut set = vec![(VERSION_VARIABLE, self.version.clone())];
+        if let Some(instance) = instance {
+            let listen = match &self.image {
+                Some(image) => image.listen_address(instance),
+                None => port::listen_address(instance),
+            };
+            set.extend(port::variables(session, &instance.service, listen));
+        }
+        self.variables.expanded(&self.launch.flags, &set).map_err(CliError::Other)
+    }
+
     /// Returns what a program without an image gets on top of the supervisor's environment. The last value of a name counts.
-    pub fn program_variables(&self) -> Vec<(&str, OsString)> {
+    pub fn program_variables<'a>(&self, own: &'a Variables) -> Vec<(&'a str, OsString)> {
         let launch = &self.launch;
         // systemd gives a dynamic user no home, or `/`.
         let lacks_home = launch.variable("HOME").is_none_or(|home| home == OsStr::new("/"));
         let state = launch.variable("STATE_DIRECTORY").and_then(|all| std::env::split_paths(all).next());
         let home = state.filter(|_| lacks_home && launch.is_installed() && !geteuid().is_root());
         let version = launch.flags.follow.then_some((VERSION_VARIABLE, self.version.as_str()));
-        let given = self.variables.pairs().chain(version).map(|(name, value)| (name, value.into()));
+        let given = own.pairs().chain(version).map(|(name, value)| (name, value.into()));
         // Python holds back what it prints to a pipe, and loses that when it is stopped.
         let unbuffered =
             launch.variable("PYTHONUNBUFFERED").is_none().then(|| ("PYTHONUNBUFFERED", "1".into()));

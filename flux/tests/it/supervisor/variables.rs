@@ -28,7 +28,7 @@ async fn usual_forms_reach_only_the_program() {
         rig.write("values", "");
         let (_, _, err) = run(rig.shell(script)).await;
         assert_eq!(rig.read("values"), forms.map(|form| format!("{}\0", form.1)).concat(), "{err}");
-        assert!(err.contains("PORT is ignored") && !err.contains("not expanded"), "{err}");
+        assert!(err.contains("PORT is ignored"), "{err}");
     }
 }
 
@@ -72,6 +72,62 @@ async fn reload_reads_the_file_again_and_a_crash_does_not() {
     assert_eq!(run(rig.shell(&reload)).await.0, 0);
     rig.noted("two").await;
     rig.stop().await;
+}
+
+#[tokio::test]
+async fn references_are_expanded_from_earlier_files_and_for_each_copy() {
+    let mut rig = Rig::new().await;
+    rig.python("app.py", "note(f\"url {os.environ['URL']} {os.environ['PORT']}\"); serve()");
+    rig.write("a.env", "SHOP=teapots\nPORT=3000");
+    rig.write("b.env", "BASE=http://${SHOP}:${PORT}\nURL=\"${BASE}/${PAY_AUTHORITY}/\\${SHOP}\"");
+    rig.start(
+        "FLUX_INTERNAL_URL=http://127.0.0.1:9 exec $RUN --state-dir . --uses pay --env-file a.env --env-file b.env -- python3 app.py",
+    );
+    let noted = rig.noted("url").await;
+    let (url, port) = noted.trim().split_once(' ').unwrap();
+    assert_eq!(url, format!("http://teapots:{port}/pay.internal/${{SHOP}}"));
+}
+
+#[tokio::test]
+async fn unknown_reference_is_refused_except_at_a_boot() {
+    let mut rig = Rig::new().await;
+    rig.python("app.py", "note(f\"got {os.environ['KEY']}\"); serve()");
+    let line = "exec $RUN --state-dir . --env-file a.env -- python3 app.py";
+    for (value, flaw) in
+        [("${MISSING}", "refers to ${MISSING}"), ("$A", "write ${A}"), ("${A:-hunter2}", "not of the form")]
+    {
+        rig.write("a.env", &format!("A=1\nKEY={value}"));
+        let (code, _, err) = run(rig.shell(line)).await;
+        assert!(code == 2 && err.contains(flaw) && !err.contains("hunter2"), "{err}");
+    }
+    rig.write("a.env", "KEY=one");
+    rig.start(line);
+    rig.ready().await;
+    rig.write("a.env", "KEY=${MISSING}");
+    let (code, _, err) = run(rig.shell(&format!("$CTL reload {}", rig.pid()))).await;
+    assert!(code == 1 && err.contains("keeps serving") && err.contains("${MISSING}"), "{err}");
+    rig.stop().await;
+    rig.start(line);
+    rig.noted("got ${MISSING}").await;
+}
+
+#[tokio::test]
+async fn emptied_file_is_refused_but_one_that_was_always_empty_is_not() {
+    let mut rig = Rig::new().await;
+    rig.python("app.py", "serve()");
+    let line = "exec $RUN --state-dir . --env-file a.env -- python3 app.py";
+    rig.write("a.env", "");
+    rig.start(line);
+    rig.ready().await;
+    let reload = format!("$CTL reload {}", rig.pid());
+    rig.write("a.env", "KEY=one");
+    assert_eq!(run(rig.shell(&reload)).await.0, 0);
+    rig.write("a.env", "# The export has failed.\n");
+    let (code, _, err) = run(rig.shell(&reload)).await;
+    assert!(code == 1 && err.contains("keeps serving") && err.contains("would delete KEY"), "{err}");
+    rig.stop().await;
+    let (code, _, err) = run(rig.shell(line)).await;
+    assert!(code == 2 && err.contains("would delete KEY"), "{err}");
 }
 
 #[tokio::test]

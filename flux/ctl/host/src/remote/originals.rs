@@ -67,7 +67,10 @@ async fn name(session: &Session<'_>, service: &str) -> Option<String> {
 
 /// Returns `None` for a pipe, which cannot be read again.
 fn digest(file: &Path) -> Option<u32> {
-    let variables = file.is_file().then(|| dotenv::read(file).ok()).flatten()?;
-    let by_name: BTreeMap<_, _> = variables.iter().map(|it| (it.name.as_str(), it.value.as_str())).collect();
-    Some(digests::digest("", "original", by_name.into_iter().flat_map(|(name, value)| [name, value])))
+    let variables = file.is_file().then(|| dotenv::read(file, &dotenv::ByName::new()).ok()).flatten()?;
+    Some(digests::digest(
+        "",
+        "original",
+        variables.values().flat_map(|variable| [variable.name.as_str(), &variable.value]),
+    ))
 }

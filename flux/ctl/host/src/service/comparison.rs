@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use flux_session::files::dotenv;
+use flux_session::files::dotenv::{self, ByName};
 use flux_session::host::layout::SEALING_KEY;
 use flux_session::registry::digests::{self, Setup};
 
@@ -34,17 +34,20 @@ impl Service<'_> {
         if !env.contains(&checksum_line(&user_part(&env).unwrap_or_default(), &copy)) {
             return Vec::new();
         }
-        let stored = dotenv::parse(&copy).unwrap_or_default();
+        let stored = dotenv::parse(&copy, &ByName::new()).unwrap_or_default();
         let is_edited = |source: &str, path: &Path| {
-            let Some(now) = path.is_file().then(|| dotenv::read(path).ok()).flatten() else { return false };
-            let mut now: BTreeMap<_, _> = now.into_iter().map(|it| (it.name, it.value)).collect();
+            // The file may refer to the variables of the others.
+            let Some(now) = path.is_file().then(|| dotenv::read(path, &stored).ok()).flatten() else {
+                return false;
+            };
+            let mut now: BTreeMap<_, _> = now.into_values().map(|it| (it.name, it.value)).collect();
             // Another file or a flag may have overridden a variable.
             let differs = stored
-                .iter()
+                .values()
                 .any(|it| now.remove(&it.name).as_ref() != Some(&it.value) && it.comment == source);
             differs || !now.is_empty()
         };
-        let sources = BTreeSet::from_iter(stored.iter().map(|it| it.comment.as_str()));
+        let sources = BTreeSet::from_iter(stored.values().map(|it| it.comment.as_str()));
         let edited = sources.into_iter().filter_map(|source| {
             let path: String = serde_json::from_str(source.strip_prefix("from ")?).ok()?;
             is_edited(source, Path::new(&path)).then_some(path)

@@ -102,7 +102,7 @@ impl Install {
         let mut all = Variables::default();
         all.extend(sent.variables.iter().cloned());
         all.sources.extend(sent.has_files.then(|| VARIABLES_SOURCE.to_owned()));
-        all.empty_files.extend(sent.empty_file.clone().map(|path| (VARIABLES_SOURCE.to_owned(), path)));
+        all.empty_files.extend(sent.empty_file.clone().map(|path| (Some(VARIABLES_SOURCE.to_owned()), path)));
         Ok(all)
     }
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use flux_session::files::dotenv::{self, Variable};
+use flux_session::files::dotenv::{self, ByName, Variable};
 use flux_session::{CliError, Session};
 use flux_supervisor::Variables;
 
@@ -72,9 +72,9 @@ impl Service<'_> {
             .partition(is_deleted);
         // A failed export leaves an empty file.
         for (source, file) in &given.empty_files {
-            let lost = deleted
-                .iter()
-                .filter(|variable| variable.comment == *source && !unset.contains(&variable.name));
+            let lost = deleted.iter().filter(|variable| {
+                source.as_ref() == Some(&variable.comment) && !unset.contains(&variable.name)
+            });
             let names = Vec::from_iter(lost.map(|variable| variable.name.as_str()));
             if !names.is_empty() {
                 return Err(CliError::Usage {
@@ -105,15 +105,15 @@ impl Service<'_> {
 
     pub(super) fn stored_variables(&self) -> Result<Variables, CliError> {
         let path = self.layout.path(&self.variables);
-        let stored = match dotenv::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        let stored = match dotenv::read(&path, &ByName::new()) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => ByName::new(),
             read => read.map_err(|error| CliError::Usage {
                 what: format!("cannot use {}: {error}", path.display()),
                 hint: "correct or delete that file".to_owned(),
             })?,
         };
         let mut all = Variables::default();
-        all.extend(stored);
+        all.extend(stored.into_values());
         Ok(all)
     }
 

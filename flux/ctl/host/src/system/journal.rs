@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use flux_session::Session;
-use flux_session::files::dotenv;
+use flux_session::files::dotenv::{self, ByName};
 use flux_session::host::layout::{SERVICES, VARIABLES};
 use flux_supervisor::Secrets;
 
@@ -36,8 +36,9 @@ fn secrets(unit: &str) -> Secrets {
     let Some(name) = unit.strip_prefix("flux-run@").and_then(|rest| rest.strip_suffix(".service")) else {
         return Secrets::default();
     };
-    let copy = dotenv::read(Path::new(&format!("/{VARIABLES}/{name}.env"))).unwrap_or_default();
+    let copy =
+        dotenv::read(Path::new(&format!("/{VARIABLES}/{name}.env")), &ByName::new()).unwrap_or_default();
     let own = assignments(&std::fs::read_to_string(format!("/{SERVICES}/{name}.env")).unwrap_or_default());
     let own = own.into_iter().map(|it| (it.name, it.value));
-    Secrets::among(copy.into_iter().map(|it| (it.name, it.value)).chain(own))
+    Secrets::among(copy.into_values().map(|it| (it.name, it.value)).chain(own))
 }

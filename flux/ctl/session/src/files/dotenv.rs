@@ -1,15 +1,35 @@
-//! Reads and writes files of variables. The syntax is dotenv's without `$` expansion, which the usual crates cannot turn off.
+//! Reads and writes files of variables, in dotenv's syntax. The usual crates cannot keep a `${NAME}` for a later start.
 //! No message quotes a bad line, because it may be a part of a secret.
 
-use std::collections::BTreeSet;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
+use flux_client::internal::{ENDPOINTS_VARIABLE, LISTEN_VARIABLE, SERVICE_VARIABLE};
 use flux_input::file::{self, Streams};
 use serde::{Deserialize, Serialize};
 
+/// The variable for programs that take the address to listen on without its port.
+pub const LISTEN_IP_VARIABLE: &str = "FLUX_LISTEN_IP";
+
+/// The variables that a supervisor sets for each copy that listens, whatever a file says.
+pub const COPY_VARIABLES: [&str; 5] =
+    ["PORT", LISTEN_VARIABLE, LISTEN_IP_VARIABLE, SERVICE_VARIABLE, ENDPOINTS_VARIABLE];
+
+/// The limit for all names and values together. By default, Linux allows 2 MiB for a program's arguments and environment.
+pub const TOTAL_BYTES_MAX: usize = 1 << 20;
+
 /// Linux's limit for one `NAME=VALUE`, without its final NUL.
 const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
+
+const TOO_LONG: &str = "exceeds the limit of 128 KiB for one variable; give the program a file instead";
+
+/// Variables by their names.
+pub type ByName = BTreeMap<String, Variable>;
 
 /// One assignment in a file of variables.
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -20,11 +40,31 @@ pub struct Variable {
     pub value: String,
     /// What follows the value and a `#`.
     pub comment: String,
-    /// Whether other readers would expand a part of it: `${NAME}`, or `$NAME` with a name that its file defines.
-    pub has_reference: bool,
-    /// The names that follow a `$` that is neither escaped nor in single quotes.
-    #[serde(skip)]
-    pub mentions: Vec<String>,
+    /// The parts of the value that refer to another variable and are not expanded yet, in their order.
+    #[serde(default)]
+    pub references: Vec<Range<usize>>,
+}
+
+/// A part of a value that refers to another variable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Reference<'a> {
+    /// `${NAME}`.
+    Braced(&'a str),
+    /// `$NAME`, with a name that an earlier line defines. Some readers expand it, but it may be a part of a password.
+    Bare(&'a str),
+    /// Any other `${`, such as `${NAME:-default}` or `$${NAME}`.
+    Unsupported,
+}
+
+impl<'a> Reference<'a> {
+    fn of(text: &'a str) -> Reference<'a> {
+        let braced = text.strip_prefix("${").and_then(|rest| rest.strip_suffix('}'));
+        match (braced, text.strip_prefix('$')) {
+            (Some(name), _) if is_name(name) => Reference::Braced(name),
+            (None, Some(name)) if is_name(name) => Reference::Bare(name),
+            _ => Reference::Unsupported,
+        }
+    }
 }
 
 impl Variable {
@@ -42,51 +82,127 @@ impl Variable {
         Ok(Variable { name: name.to_owned(), value, ..Variable::default() })
     }
 
-    /// Notes what follows a `$`.
-    fn mention(&mut self, rest: &str) {
-        self.has_reference |= rest.starts_with('{');
-        self.mentions
-            .extend(rest.split(|c: char| !c.is_ascii_alphanumeric() && c != '_').next().map(str::to_owned));
+    /// Returns the references that are not expanded yet.
+    pub fn unexpanded(&self) -> impl Iterator<Item = Reference<'_>> {
+        self.references.iter().map(|range| Reference::of(&self.value[range.clone()]))
+    }
+
+    /// Replaces each `${NAME}` for which `find` has a variable. The error is a clause about this variable.
+    pub fn expanded<'a>(
+        &self,
+        find: impl Fn(&str) -> Option<&'a Variable>,
+    ) -> Result<Variable, &'static str> {
+        let mut result =
+            Variable { name: self.name.clone(), comment: self.comment.clone(), ..Variable::default() };
+        let mut copied = 0;
+        for range in &self.references {
+            result.value.push_str(&self.value[copied..range.start]);
+            let (text, start) = (&self.value[range.clone()], result.value.len());
+            if let Reference::Braced(name) = Reference::of(text)
+                && let Some(other) = find(name)
+            {
+                result.value.push_str(&other.value);
+                result.references.extend(other.references.iter().map(|at| start + at.start..start + at.end));
+            } else {
+                result.push_reference(text);
+            }
+            copied = range.end;
+            result.require_fitting()?;
+        }
+        result.value.push_str(&self.value[copied..]);
+        result.require_fitting().map(|()| result)
     }
 
     /// Returns a line from which [`read`] gets the same value.
     pub fn line(&self) -> String {
         let escapes = [('\\', r"\\"), ('"', r#"\""#), ('$', r"\$"), ('\n', r"\n"), ('\r', r"\r")];
-        let value = escapes.into_iter().fold(self.value.clone(), |text, (from, to)| text.replace(from, to));
+        let escaped =
+            |text: &str| escapes.into_iter().fold(text.to_owned(), |text, (from, to)| text.replace(from, to));
+        let (mut value, mut copied) = (String::new(), 0);
+        for range in &self.references {
+            value.extend([&escaped(&self.value[copied..range.start]), &self.value[range.clone()]]);
+            copied = range.end;
+        }
+        value.push_str(&escaped(&self.value[copied..]));
         let mark = if self.comment.is_empty() { "" } else { " # " };
         format!("{}=\"{value}\"{mark}{}\n", self.name, self.comment)
+    }
+
+    /// Appends the `$` with which `text` starts, together with its reference if it begins one. Returns the rest.
+    fn push_dollar<'a>(&mut self, text: &'a str, is_defined: &dyn Fn(&str) -> bool) -> &'a str {
+        let end_of = |start: usize, is_part: fn(char) -> bool| {
+            text[start..].find(|c| !is_part(c)).map_or(text.len(), |length| start + length)
+        };
+        let length = if text.starts_with("$${") {
+            3
+        } else if text.starts_with("${") {
+            let end = end_of(2, is_name_character);
+            end + usize::from(text[end..].starts_with('}'))
+        } else {
+            let end = end_of(1, |c| c.is_ascii_alphanumeric() || c == '_');
+            if !is_defined(&text[1..end]) {
+                self.value.push('$');
+                return &text[1..];
+            }
+            end
+        };
+        self.push_reference(&text[..length]);
+        &text[length..]
+    }
+
+    fn push_reference(&mut self, text: &str) {
+        self.references.push(self.value.len()..self.value.len() + text.len());
+        self.value.push_str(text);
+    }
+
+    fn require_fitting(&self) -> Result<(), &'static str> {
+        if self.name.len() + 1 + self.value.len() > VARIABLE_BYTES_MAX { Err(TOO_LONG) } else { Ok(()) }
     }
 }
 
 /// Returns whether `text` can be the name of a variable.
 pub fn is_name(text: &str) -> bool {
-    text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_')
-        && text.chars().all(|c| c.is_ascii_alphanumeric() || "_.-".contains(c))
+    text.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_') && text.chars().all(is_name_character)
 }
 
-/// Reads a file of up to 1 MiB. It blocks on a pipe.
-pub fn read(path: &Path) -> io::Result<Vec<Variable>> {
-    parse(&file::text(&file::read(path, 1, Streams::AllowSlow)?)?)
+fn is_name_character(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "_.-".contains(c)
 }
 
-/// Returns the assignments in `text`, in their order.
-pub fn parse(text: &str) -> io::Result<Vec<Variable>> {
+/// Reads a file of up to 1 MiB, which may refer to the variables of `earlier` files. It blocks on a pipe.
+pub fn read(path: &Path, earlier: &ByName) -> io::Result<ByName> {
+    parse(&file::text(&file::read(path, 1, Streams::AllowSlow)?)?, earlier)
+}
+
+/// Returns the last assignment of each name in `text`, with the references to earlier lines and files expanded.
+pub fn parse(text: &str, earlier: &ByName) -> io::Result<ByName> {
     let text = text.replace("\r\r\n", "\n").replace("\r\n", "\n").replace('\r', "\n");
-    let (mut rest, mut variables) = (text.as_str(), Vec::new());
+    let (mut rest, mut variables, mut bytes) = (text.as_str(), ByName::new(), 0);
     while !rest.is_empty() {
         let start = text.len() - rest.len();
         let invalid = |flaw| io::Error::other(format!("line {} {flaw}", text[..start].split('\n').count()));
-        variables.extend(take_variable(&mut rest).map_err(invalid)?);
-    }
-    let names = BTreeSet::from_iter(variables.iter().map(|it: &Variable| it.name.clone()));
-    for variable in &mut variables {
-        variable.has_reference |= variable.mentions.iter().any(|name| names.contains(name));
+        let find = |name: &str| variables.get(name).or_else(|| earlier.get(name));
+        let Some(written) = take_variable(&mut rest, &|name| find(name).is_some()).map_err(invalid)? else {
+            continue;
+        };
+        let variable = written.expanded(|name| find(name).filter(|_| !COPY_VARIABLES.contains(&name)));
+        let variable = variable.map_err(invalid)?;
+        bytes += variable.value.len();
+        if bytes > TOTAL_BYTES_MAX {
+            return Err(invalid(
+                "exceeds the limit of 1 MiB for all variables; give the program a file instead",
+            ));
+        }
+        variables.insert(variable.name.clone(), variable);
     }
     Ok(variables)
 }
 
 /// Takes one line, or all those of a quoted value.
-fn take_variable(rest: &mut &str) -> Result<Option<Variable>, &'static str> {
+fn take_variable(
+    rest: &mut &str,
+    is_defined: &dyn Fn(&str) -> bool,
+) -> Result<Option<Variable>, &'static str> {
     let start = rest.trim_start_matches(is_blank);
     let line = take_line(rest).trim_start_matches(is_blank);
     if line.is_empty() || line.starts_with('#') {
@@ -105,15 +221,15 @@ fn take_variable(rest: &mut &str) -> Result<Option<Variable>, &'static str> {
     let mut variable = Variable { name: name.to_owned(), ..Variable::default() };
     let comment = match written.chars().next() {
         Some(quote @ ('"' | '\'' | '`')) => {
-            *rest = unquote(&written[1..], quote, &mut variable).ok_or("has a quote that is never closed")?;
+            *rest = unquote(&written[1..], quote, &mut variable, is_defined)
+                .ok_or("has a quote that is never closed")?;
             take_line(rest).trim_matches(is_blank)
         }
         Some('\u{2018}'..='\u{201f}') => return Err("has a typographic quote; replace it with \" or '"),
         _ => {
             let end = right.match_indices('#').find(|(at, _)| right[..*at].ends_with(is_blank));
             let (value, comment) = right.split_at(end.map_or(right.len(), |(at, _)| at));
-            value.trim_matches(is_blank).clone_into(&mut variable.value);
-            value.split('$').skip(1).for_each(|rest| variable.mention(rest));
+            push_unquoted(value.trim_matches(is_blank), &mut variable, is_defined);
             comment
         }
     };
@@ -125,18 +241,38 @@ fn take_variable(rest: &mut &str) -> Result<Option<Variable>, &'static str> {
             }
         });
     }
-    if name.len() + 1 + variable.value.len() > VARIABLE_BYTES_MAX {
-        return Err("exceeds the limit of 128 KiB for one variable; give the program a file instead");
-    }
     variable.comment = comment.trim_start_matches('#').trim().to_owned();
     Ok(Some(variable))
 }
 
+/// Reads a value without quotes. Its only escape is `\${`.
+fn push_unquoted(mut text: &str, variable: &mut Variable, is_defined: &dyn Fn(&str) -> bool) {
+    while let Some(at) = text.find('$') {
+        let (before, rest) = text.split_at(at);
+        text = match before.strip_suffix('\\').filter(|_| rest.starts_with("${")) {
+            Some(before) => {
+                variable.value.extend([before, "$"]);
+                &rest[1..]
+            }
+            None => {
+                variable.value.push_str(before);
+                variable.push_dollar(rest, is_defined)
+            }
+        };
+    }
+    variable.value.push_str(text);
+}
+
 /// Reads the value up to the closing `quote`, and returns what follows that.
-fn unquote<'a>(text: &'a str, quote: char, variable: &mut Variable) -> Option<&'a str> {
+fn unquote<'a>(
+    text: &'a str,
+    quote: char,
+    variable: &mut Variable,
+    is_defined: &dyn Fn(&str) -> bool,
+) -> Option<&'a str> {
     let mut chars = text.chars();
     loop {
-        let value = &mut variable.value;
+        let (value, rest) = (&mut variable.value, chars.as_str());
         match chars.next()? {
             c if c == quote => return Some(chars.as_str()),
             '\\' if quote == '"' => match chars.next()? {
@@ -146,12 +282,8 @@ fn unquote<'a>(text: &'a str, quote: char, variable: &mut Variable) -> Option<&'
                 c @ ('"' | '\\' | '$') => value.push(c),
                 c => value.extend(['\\', c]),
             },
-            c => {
-                value.push(c);
-                if quote == '"' && c == '$' {
-                    variable.mention(chars.as_str());
-                }
-            }
+            '$' if quote != '\'' => chars = variable.push_dollar(rest, is_defined).chars(),
+            c => value.push(c),
         }
     }
 }

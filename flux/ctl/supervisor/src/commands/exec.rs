@@ -41,10 +41,13 @@ pub fn exec<'a>(
             what: format!("cannot start {:?}: {error}; check the command after `--`", words[0]),
             is_missing: error.kind() == io::ErrorKind::NotFound,
         };
+        let given = release.variables_for(session, None)?;
         let Some(image) = &release.image else {
-            return Err(not_started(command(&release.launch, &words, release.program_variables()).exec()));
+            return Err(not_started(
+                command(&release.launch, &words, release.program_variables(&given)).exec(),
+            ));
         };
-        let container = Box::pin(Container::prepare(session, image, &release.variables)).await?;
+        let container = Box::pin(Container::prepare(session, image, &given)).await?;
         let line = Box::pin(container.command(session, Job::Interactive(&words))).await?;
         let mut engine =
             tokio::process::Command::from(command(&release.launch, &line, container.variables()));

@@ -136,6 +136,7 @@ pub fn preview<'a>(
     Box::pin(async move {
         warn_about_flags(session, flags);
         flags.version_warning().iter().for_each(|text| session.log(&format!("warning: {text}")));
+        variables.require_expandable(flags).map_err(|what| CliError::Usage { what, hint: String::new() })?;
         variables.warnings(flags).for_each(|text| session.log(&text));
         Box::pin(calls::preview(session, &flags.uses)).await;
         if flags.image.is_some() {

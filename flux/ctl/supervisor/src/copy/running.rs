@@ -66,8 +66,9 @@ impl Running {
             Purpose::Copy(slot, instance) => (slot, instance, None),
             Purpose::Command(line) => (0, None, Some(["/bin/sh", "-c", line].map(OsString::from).to_vec())),
         };
+        let given = release.variables_for(session, instance)?;
         let container = match &release.image {
-            Some(image) => Some(Box::pin(Container::prepare(session, image, &release.variables)).await?),
+            Some(image) => Some(Box::pin(Container::prepare(session, image, &given)).await?),
             None => None,
         };
         let (command, mut variables) = if let Some(container) = &container {
@@ -77,7 +78,7 @@ impl Running {
             variables.extend(instance.map(|instance| ("PORT", instance.port.to_string().into())));
             (Box::pin(container.command(session, job)).await?, variables)
         } else {
-            let mut variables = release.program_variables();
+            let mut variables = release.program_variables(&given);
             if flags.pass_credentials {
                 variables.extend(credentials::variables(&session.credentials));
                 // The inherited value may name another cluster.

@@ -114,7 +114,7 @@ pub struct Run {
     /// be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
     pub(crate) env: Vec<String>,
-    /// A file of variables for the program, in dotenv's syntax without `$` expansion. May be repeated.
+    /// A file of variables for the program, in dotenv's syntax. May be repeated.
     #[arg(long, value_name = "FILE")]
     pub(crate) env_file: Vec<PathBuf>,
     /// Let other services call this service, and keep it from the public unless a route names it. It stays internal

@@ -7,12 +7,10 @@ use std::path::Path;
 use flux_client::Instance;
 use flux_client::internal::{ENDPOINTS_VARIABLE, LISTEN_VARIABLE, SERVICE_VARIABLE};
 use flux_session::Session;
+use flux_session::files::dotenv::LISTEN_IP_VARIABLE;
 
 use crate::settings::flags::{Port, Run};
 use crate::settings::host_address::is_own;
-
-/// The variable for programs that take the address to listen on without its port.
-pub(crate) const LISTEN_IP_VARIABLE: &str = "FLUX_LISTEN_IP";
 
 /// The address of `flux-firewall.socket`.
 pub(crate) const FIREWALL_SOCKET: &str = "/run/flux-firewall.socket";

@@ -10,11 +10,10 @@ use std::path::PathBuf;
 
 use flux_input::output::Replacement;
 use flux_session::Session;
-use flux_session::files::dotenv::Variable;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::launch::Launch;
-use crate::settings::variables::Variables;
+use crate::settings::variables::{References, Variables};
 use crate::state::files;
 
 /// One in this many attempts has the less likely variables. A start may also fail for another reason, such as a database
@@ -29,6 +28,9 @@ struct Trial {
     /// `None` if the edited file was invalid.
     tried: Option<Pairs>,
     served: Pairs,
+    /// Those of `served`.
+    #[serde(default)]
+    references: References,
     /// Whether the edit was tried with another version or image, which is then the likelier cause of the failure.
     #[serde(default)]
     had_new_code: bool,
@@ -56,13 +58,7 @@ pub(crate) fn choose(
         "warning: using the variables that have last served, because the edited ones have failed; `registryctl restart` \
          tries those again",
     );
-    let mut served = Variables::default();
-    served.extend(trial.served.into_iter().map(|(name, value)| Variable {
-        name,
-        value,
-        ..Variable::default()
-    }));
-    Ok(served)
+    Ok(Variables::stored(trial.served, &trial.references))
 }
 
 /// Records the variables that a new release is about to try. `None` stands for an invalid file.
@@ -74,7 +70,12 @@ pub(crate) fn note_trial(
     had_new_code: bool,
 ) {
     let Some(path) = path(launch) else { return };
-    let mut trial = Trial { tried: tried.map(pairs), served: pairs(served), had_new_code };
+    let mut trial = Trial {
+        tried: tried.map(pairs),
+        served: pairs(served),
+        references: served.references(),
+        had_new_code,
+    };
     if trial.tried.as_ref() == Some(&trial.served) {
         return end_trial(launch);
     }

@@ -150,6 +150,19 @@ pub(crate) fn write_lasting(
     write().map_err(|error| CliError::Other(format!("cannot record {contents}: {error}; see --state-dir")))
 }
 
+/// Returns the names of the variables that have last served, if the service has had an `--env-file`.
+pub(crate) fn last_variable_names(launch: &Launch) -> Option<Vec<String>> {
+    serde_json::from_str(&read(launch, "names").ok()?).ok()
+}
+
+/// Stores the result of the next [`last_variable_names`].
+pub(crate) async fn keep_variable_names(session: &Session<'_>, launch: &Launch, names: Vec<String>) {
+    let is_due = last_variable_names(launch).map_or(!launch.flags.env_file.is_empty(), |last| last != names);
+    if let Some(path) = path(launch, "names").filter(|_| is_due) {
+        write(session, &path, &serde_json::to_string(&names).expect("they are strings")).await;
+    }
+}
+
 /// Returns the path of one of the service's files in the state directory.
 pub(crate) fn path(launch: &Launch, ending: &str) -> Option<PathBuf> {
     let name = format!("{}.{ending}", utf8_percent_encode(&launch.flags.instance.service, ESCAPED));

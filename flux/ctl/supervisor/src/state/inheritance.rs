@@ -10,6 +10,7 @@ use flux_session::CliError;
 use serde::{Deserialize, Serialize};
 
 use crate::settings::launch::SavedLaunch;
+use crate::settings::variables::References;
 use crate::state::slot::Saved;
 
 type Variables = BTreeMap<String, String>;
@@ -56,6 +57,8 @@ pub(crate) struct Release {
     pub version: String,
     pub launch: SavedLaunch,
     pub variables: Variables,
+    #[serde(default)]
+    pub references: References,
     pub engine_variables: Vec<(String, String)>,
     pub image: Option<Image>,
     #[serde(default)]
