@@ -97,11 +97,12 @@ END
 }
 
 # The releases that a running cluster must be able to upgrade from.
-releases=(2682011 2b64b1d 063d211 789f6c7 23f4072 0b1aa02)
+releases=(2682011 2b64b1d 063d211 789f6c7 23f4072 0b1aa02 4983c8a)
 # Those of them that have `init` and `deploy`.
-releases_with_hosts=(063d211 789f6c7 23f4072 0b1aa02)
+releases_with_hosts=(063d211 789f6c7 23f4072 0b1aa02 4983c8a)
 
-# build_release COMMIT: builds it once, unoptimised, and keeps only its executable.
+# build_release COMMIT: builds it once, unoptimised, and keeps only its executable. For the last release, it also
+# builds a program with that SDK.
 build_release() {
     local dir=$cache/flux-$1
     [[ ! -x $dir/cluster ]] || return 0
@@ -110,6 +111,11 @@ build_release() {
     mkdir -p "$dir/src"
     git archive "$1" | tar -x -C "$dir/src"
     (cd "$dir/src" && FLUX_COMMIT=$1 CARGO_TARGET_DIR=target cargo build --locked -p cluster --bin cluster --no-default-features)
+    if [[ $1 == "${releases[-1]}" ]]; then
+        cp cluster/examples/manual.rs "$dir/src/flux/examples"
+        (cd "$dir/src" && CARGO_TARGET_DIR=target cargo build --locked -p flux --example manual)
+        mv "$dir/src/target/debug/examples/manual" "$dir/manual"
+    fi
     mv "$dir/src/target/debug/cluster" "$dir/cluster"
     rm -rf "$dir/src"
 }

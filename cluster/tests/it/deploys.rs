@@ -8,6 +8,7 @@ mod logs;
 mod rotation;
 mod run;
 mod sdk;
+mod sdk_program;
 mod tcp_ports;
 mod traffic;
 

@@ -99,6 +99,14 @@ impl Secured {
         }
     }
 
+    pub async fn assert_absent_balancers(&self, expected: &Value) {
+        let mut absent = self.read("/v1/absent-balancers").await["balancers"].take();
+        // The balancer `first` was serving, and may have become lost during this test.
+        absent.as_array_mut().expect("a list").retain(|balancer| balancer["name"] != "first");
+        // The ignored fields depend on the current time.
+        assert_has(&absent, expected, &["absentMs", "keepsCopies"], "absent");
+    }
+
     /// Like [`Secured::assert_whole`], and asserts that the node has every row byte for byte. Invitations expire and are not
     /// in a backup, so only the catalog's hash covers them. `ignored` names fields and tables.
     pub async fn assert_whole_with_tables(&self, expected: &Value, ignored: &[&str]) {

@@ -26,6 +26,7 @@ mod released_063d211;
 mod released_0b1aa02;
 mod released_23f4072;
 mod released_2b64b1d;
+mod released_4983c8a;
 mod released_789f6c7;
 mod requests;
 mod restore;

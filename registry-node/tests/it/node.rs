@@ -90,7 +90,8 @@ impl Cluster {
         cluster
     }
 
-    fn prepare_with(
+    /// Like [`Cluster::prepare`], with the data directories in `data`. `flags` receives each node's index and all peer ports.
+    pub fn prepare_with(
         data: Option<&Path>,
         count: usize,
         mut flags: impl FnMut(usize, &[String]) -> Vec<String>,

@@ -15,7 +15,7 @@
 
 use serde_json::json;
 
-use super::fixtures::{self, assert_has, with_keys};
+use super::fixtures::{self, with_keys};
 
 const RELEASE: &str = "released_0b1aa02";
 
@@ -29,12 +29,7 @@ async fn directory_opens_whole() {
     });
     let data = fixtures::unpack("released_0b1aa02/node", &stored);
     let node = with_keys::assert_opens_whole(RELEASE, &data).await;
-
-    let mut absent = node.read("/v1/absent-balancers").await["balancers"].take();
-    // The balancer `first` was serving, and may have become lost during this test.
-    absent.as_array_mut().expect("a list").retain(|balancer| balancer["name"] != "first");
-    // The ignored fields depend on the current time.
-    assert_has(&absent, &with_keys::expected(RELEASE)["absent"], &["absentMs", "keepsCopies"], "absent");
+    node.assert_absent_balancers(&with_keys::expected(RELEASE)["absent"]).await;
 }
 
 /// It takes a minute, because the restore waits that long for the supervisor of `shop`.

@@ -69,8 +69,8 @@ fn corrupt_file_fails_and_other_version_is_ignored() {
     assert_eq!(store.load().unwrap(), None);
 }
 
-/// The balancers of commits 2682011, 2b64b1d, 063d211, 789f6c7, 23f4072 and 0b1aa02 wrote these files, from the catalogs of
-/// those releases in `registry-node/tests/it`.
+/// The balancers of commits 2682011, 2b64b1d, 063d211, 789f6c7, 23f4072, 0b1aa02 and 4983c8a wrote these files, from the
+/// catalogs of those releases in `registry-node/tests/it`.
 #[test]
 fn released_files_are_read_whole() {
     assert_read_whole(include_str!("released.json"));
@@ -79,6 +79,7 @@ fn released_files_are_read_whole() {
     assert_read_whole(include_str!("released_789f6c7.json"));
     assert_read_whole(include_str!("released_23f4072.json"));
     assert_read_whole(include_str!("released_0b1aa02.json"));
+    assert_read_whole(include_str!("released_4983c8a.json"));
 }
 
 fn assert_read_whole(released: &str) {

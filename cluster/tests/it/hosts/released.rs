@@ -1,4 +1,4 @@
-//! Hosts that the releases at commits 063d211, 789f6c7, 23f4072 and 0b1aa02 have set up must keep working.
+//! Hosts that the releases at commits 063d211, 789f6c7, 23f4072, 0b1aa02 and 4983c8a have set up must keep working.
 //!
 //! The files in `released_COMMIT/` come from that release's programs, and must never be regenerated with newer ones. Each
 //! host ran `init --root` with Pebble as its authority, `install web` at v1, a deploy of v2 and `login prod`. Pebble's
@@ -15,6 +15,9 @@
 //! The host of 0b1aa02 is like that of 23f4072, without the policy and the rollback. It also has the service `shop`, whose six
 //! copies have an operator's drains, maintenance and weights. A restart with `MODE=bad` has failed, which left the file
 //! `shop.variables`. The supervisor was killed with SIGKILL, so the copies are still registered.
+//!
+//! The host of 4983c8a is like that of 0b1aa02, but `web` was installed without `--on`, and has a variable with the text
+//! `${GREETING}`. The registry, and not the supervisor's file, has the operator's changes of the copies of `shop`.
 
 use std::{
     fs,
@@ -48,7 +51,7 @@ const ADDRESS: &str = "127.0.0.63";
 const HTTPS_PORT: u16 = 18443;
 const INSTANCE_PORT: u16 = 18000;
 
-const RELEASES: [&str; 4] = ["063d211", "789f6c7", "23f4072", "0b1aa02"];
+const RELEASES: [&str; 5] = ["063d211", "789f6c7", "23f4072", "0b1aa02", "4983c8a"];
 
 fn fixture(release: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/it/hosts/released_{release}"))
@@ -193,7 +196,9 @@ async fn use_the_files(mut machine: Machine) {
 #[test]
 fn image_service_starts_a_container_of_its_image() {
     let no_swap = ["--memory-swap=134217728"];
-    for (release, flags) in [("789f6c7", &[][..]), ("23f4072", &no_swap), ("0b1aa02", &no_swap)] {
+    for (release, flags) in
+        [("789f6c7", &[][..]), ("23f4072", &no_swap), ("0b1aa02", &no_swap), ("4983c8a", &no_swap)]
+    {
         run(start_the_container(unpack(release, "released_image"), flags));
     }
 }
@@ -222,7 +227,9 @@ async fn start_the_container(mut machine: Machine, flags: &[&str]) {
 #[test]
 fn backup_rebuilds_the_host_and_the_registry() {
     let calls = [("tcp_port", json!(16432)), ("tcp_tag", json!("early"))];
-    for (release, settings) in [("789f6c7", &[][..]), ("23f4072", &calls), ("0b1aa02", &calls)] {
+    for (release, settings) in
+        [("789f6c7", &[][..]), ("23f4072", &calls), ("0b1aa02", &calls), ("4983c8a", &calls)]
+    {
         run(rebuild(release, settings));
     }
 }
@@ -357,31 +364,39 @@ async fn run_the_commands(mut machine: Machine) {
 
 #[test]
 fn resumed_hosts_keep_only_the_maintenance_that_an_operator_has_set() {
-    run(async {
-        let mut machine = unpack("0b1aa02", "released_resume");
-        machine.start_node();
-        machine.await_voters(1).await;
-        for host in ["early", "late"] {
-            // The host's balancer does not run, so the wait for it times out.
-            machine.ctl(&format!("hosts resume {host} --deadline 1s")).await.fails(4, host);
-            for status in ["up", "maintenance"] {
-                assert_eq!(machine.json(&format!("get {host}-{status}")).await["instance"]["status"], status);
+    for release in ["0b1aa02", "4983c8a"] {
+        run(async {
+            let mut machine = unpack(release, "released_resume");
+            machine.start_node();
+            machine.await_voters(1).await;
+            for host in ["early", "late"] {
+                // The host's balancer does not run, so the wait for it times out.
+                machine.ctl(&format!("hosts resume {host} --deadline 1s")).await.fails(4, host);
+                for status in ["up", "maintenance"] {
+                    assert_eq!(
+                        machine.json(&format!("get {host}-{status}")).await["instance"]["status"],
+                        status
+                    );
+                }
             }
-        }
-    });
+        });
+    }
 }
 
 #[test]
 fn supervisor_keeps_the_statuses_and_weights_of_its_registered_copies() {
-    let machine = unpack("0b1aa02", "released_registered_copies");
-    // The copies return to the address that they have in the registry.
-    for path in
-        [machine.path("etc/flux/services/shop.env"), machine.home.join(".local/state/flux/shop.slots")]
-    {
-        let moved = fs::read_to_string(&path).expect("the file exists");
-        fs::write(path, moved.replace(&machine.address.to_string(), ADDRESS)).expect("the file is writable");
+    for release in ["0b1aa02", "4983c8a"] {
+        let machine = unpack(release, "released_registered_copies");
+        // The copies return to the address that they have in the registry.
+        for path in
+            [machine.path("etc/flux/services/shop.env"), machine.home.join(".local/state/flux/shop.slots")]
+        {
+            let moved = fs::read_to_string(&path).expect("the file exists");
+            fs::write(path, moved.replace(&machine.address.to_string(), ADDRESS))
+                .expect("the file is writable");
+        }
+        run(start_the_shop(machine));
     }
-    run(start_the_shop(machine));
 }
 
 /// The registry knows no copy at the host's new address.
@@ -412,6 +427,14 @@ async fn start_the_shop(mut machine: Machine) {
         ["draining 100", "draining 100", "maintenance 100", "maintenance 100", "up 5", "up 6"]
     );
     assert!(machine.log("shop").contains("using the variables that have last served"));
+}
+
+#[test]
+fn stored_variable_keeps_its_text() {
+    run(async {
+        let machine = unpack("4983c8a", "released_variables");
+        assert_eq!(machine.ctl("exec web -- printenv SENDER").await.ok().out, "${GREETING}\n");
+    });
 }
 
 #[test]

@@ -147,6 +147,12 @@ fn from_0b1aa02_deploys_keys_and_locks_work_at_each_step_of_an_upgrade() {
     deploys_keys_and_locks_work_at_each_step_of_an_upgrade();
 }
 
+#[test]
+#[ignore = "needs the build of an earlier release"]
+fn from_4983c8a_deploys_keys_and_locks_work_at_each_step_of_an_upgrade() {
+    deploys_keys_and_locks_work_at_each_step_of_an_upgrade();
+}
+
 fn deploys_keys_and_locks_work_at_each_step_of_an_upgrade() {
     with_cluster(Options { exe: Some(released()), ..steady(full_size("mixed_keys")) }, async |cluster| {
         let mut site = Site::start_mixed(cluster).await;
@@ -211,6 +217,12 @@ fn from_23f4072_restart_that_an_old_leader_began_ends_after_the_upgrade() {
 #[test]
 #[ignore = "needs the build of an earlier release"]
 fn from_0b1aa02_restart_that_an_old_leader_began_ends_after_the_upgrade() {
+    restart_that_an_old_leader_began_ends_after_the_upgrade();
+}
+
+#[test]
+#[ignore = "needs the build of an earlier release"]
+fn from_4983c8a_restart_that_an_old_leader_began_ends_after_the_upgrade() {
     restart_that_an_old_leader_began_ends_after_the_upgrade();
 }
 
