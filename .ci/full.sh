@@ -113,6 +113,7 @@ build_release() {
     (cd "$dir/src" && FLUX_COMMIT=$1 CARGO_TARGET_DIR=target cargo build --locked -p cluster --bin cluster --no-default-features)
     if [[ $1 == "${releases[-1]}" ]]; then
         cp cluster/examples/manual.rs "$dir/src/flux/examples"
+        printf '[[example]]\nname = "manual"\n' >>"$dir/src/flux/Cargo.toml"
         (cd "$dir/src" && CARGO_TARGET_DIR=target cargo build --locked -p flux --example manual)
         mv "$dir/src/target/debug/examples/manual" "$dir/manual"
     fi
@@ -177,6 +178,7 @@ wait_for_lanes
 for release in "${releases[@]}"; do
     step "upgrade from $release under load" "$bin/jepsen" upgrade --from "$cache/flux-$release/cluster"
 done
+RELEASED_PROGRAM=$cache/flux-${releases[-1]}/manual step "a program with the SDK of ${releases[-1]}" ignored_tests sdk_program::
 for release in "${releases_with_hosts[@]}"; do
     RELEASED_CLUSTER=$cache/flux-$release/cluster step "deploys during an upgrade from $release" \
         ignored_tests "mixed_versions::from_${release}_"

@@ -205,7 +205,16 @@ impl Context<'_> {
         let args = args.into_iter().flat_map(|(flag, value)| [flag.to_string(), value]);
         let argv = argv.into_iter().chain(args).chain(extra.iter().cloned()).collect();
         let netns = slot.own_host(self.options).and_then(|host| host.netns.clone());
-        ProcessSpec { name, kind, argv, env: BTreeMap::new(), dir, netns }
+        let open_to = matches!(slot, Slot::Node(_)).then(|| self.open_to()).flatten();
+        ProcessSpec { name, kind, argv, env: BTreeMap::from_iter(open_to), dir, netns }
+    }
+
+    /// Returns the variable that lets nodes beyond loopback serve the cluster's own addresses. A flag overrides it.
+    fn open_to(&self) -> Option<(String, String)> {
+        let all = [self.options.host].into_iter().chain(self.options.hosts.iter().map(|host| host.address));
+        let addresses =
+            Vec::from_iter(all.filter(|address| !address.is_loopback()).map(|address| address.to_string()));
+        (!addresses.is_empty()).then(|| ("REGISTRY_OPEN_TO".to_owned(), addresses.join(",")))
     }
 
     fn node(&self, index: usize, name: &str, ports: &[u16]) -> Planned<'_> {

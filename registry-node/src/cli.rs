@@ -351,6 +351,7 @@ impl Args {
             rest: self.rest,
             grpc: self.grpc,
             peer: self.peer,
+            peer_open_to: self.security.open_networks(),
             advertise,
             tls: None,
         })

@@ -1,6 +1,7 @@
 //! Combines the file, the environment and the flags into a validated setup, and implements `registry-node check`.
 
 mod file;
+mod open_ports;
 mod passing;
 #[cfg(test)]
 mod tests;
@@ -82,6 +83,7 @@ impl Setup {
             })?;
             config.tls = Some(Arc::new(Tls { certificates, client_mode, peer_mode: security.peer_mode() }));
         }
+        open_ports::check(&args).map_err(|error| fail(EX_CONFIG, &error))?;
         let is_passing = passing::affects_access(&security.access());
         security.access().check().map_err(|error| Error { is_passing, ..fail(EX_CONFIG, &error) })?;
         Ok(Self { args, config })

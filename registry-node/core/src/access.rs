@@ -6,6 +6,7 @@
 
 mod config;
 mod identity;
+mod networks;
 #[cfg(test)]
 mod tests;
 
@@ -22,8 +23,9 @@ use registry_catalog::{Catalog, Grants, TokenHash};
 
 pub(crate) use self::identity::{CHANGE_STATUS, REGISTER};
 pub use self::{
-    config::{AccessConfig, AnonymousRule, ConfigError},
+    config::{AccessConfig, AnonymousRule, ConfigError, parse_new_grants},
     identity::{Identity, Need},
+    networks::{OpenNetworks, parse_network},
 };
 use crate::{audit::AuditLog, metrics::Metrics, ordered_watch};
 
@@ -46,6 +48,7 @@ struct Policy {
     /// The hashes of the root tokens. Authentication is off if there are none.
     root: Vec<TokenHash>,
     anonymous: Vec<AnonymousRule>,
+    open_to: Option<OpenNetworks>,
     /// See [`Access::anonymous_key_revision`].
     anonymous_key_revision: OnceLock<u64>,
 }
@@ -83,13 +86,17 @@ pub(crate) enum Rejection {
     Revoked,
     #[error("token {name} has expired: create another with `registryctl token create`")]
     Expired { name: String },
+    #[error(
+        "this node has no tokens, and does not serve {address}: add that network to the node's --open-to"
+    )]
+    OutsideNetworks { address: IpAddr },
 }
 
 impl Rejection {
     /// Returns the `reason` label of the denial.
     pub fn reason(&self) -> &'static str {
         match self {
-            Rejection::Missing => "missing_token",
+            Rejection::Missing | Rejection::OutsideNetworks { .. } => "missing_token",
             Rejection::Malformed | Rejection::Unknown | Rejection::Revoked => "invalid_token",
             Rejection::Expired { .. } => "expired_token",
         }
@@ -129,6 +136,7 @@ impl Access {
         self.0.policy.store(Arc::new(Policy {
             root,
             anonymous: config.anonymous.clone(),
+            open_to: config.open_to.clone(),
             anonymous_key_revision,
         }));
         self.notify();
@@ -184,7 +192,12 @@ impl Access {
     ) -> Result<Identity, Rejection> {
         let policy = self.0.policy.load();
         match credential {
-            _ if policy.root.is_empty() => Ok(Identity::UNRESTRICTED),
+            _ if policy.root.is_empty() => match policy.open_to.as_ref().zip(address) {
+                Some((networks, address)) if !networks.contains(address) => {
+                    Err(Rejection::OutsideNetworks { address: address.to_canonical() })
+                }
+                _ => Ok(Identity::UNRESTRICTED),
+            },
             Credential::Malformed => Err(Rejection::Malformed),
             Credential::Absent => {
                 let rules =

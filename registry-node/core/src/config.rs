@@ -8,6 +8,7 @@ use registry_catalog::{FEATURE_LEVEL, SpecLimits, keys::STORE_BYTES_DEFAULT};
 use registry_storage::StoreKind;
 
 pub use self::tls::{Tls, TlsConfigs, TlsFiles, TlsMode};
+use crate::access::OpenNetworks;
 
 /// The maximum number of cluster members, including learners. A membership log entry can hold twice as many, because
 /// concurrent calls may each pass the check. The limit applies only to additions: a larger cluster keeps its members.
@@ -30,6 +31,8 @@ pub struct Config {
     pub grpc: SocketAddr,
     /// The listen address for peers.
     pub peer: SocketAddr,
+    /// The peers that may connect in plain text. `None` stands for all that reach the port.
+    pub peer_open_to: Option<OpenNetworks>,
     /// The URLs at which clients and peers reach this node.
     pub advertise: Advertise,
     /// How this node enters a cluster when its data directory is empty.
@@ -70,6 +73,7 @@ impl Default for Config {
             rest,
             grpc,
             peer,
+            peer_open_to: None,
             advertise: Advertise { rest: url(rest), grpc: url(grpc), peer: url(peer) },
             origin: Origin::Bootstrap([(1, peer.to_string())].into()),
             peer_override: BTreeMap::new(),

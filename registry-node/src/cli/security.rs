@@ -3,8 +3,9 @@
 use std::path::PathBuf;
 
 use flux_tls::KeyFiles;
+use ipnet::IpNet;
 use registry_core::{
-    access::{AccessConfig, AnonymousRule},
+    access::{AccessConfig, AnonymousRule, OpenNetworks, parse_network},
     config::{TlsFiles, TlsMode},
 };
 
@@ -51,6 +52,10 @@ pub struct SecurityArgs {
     /// Grants for clients in NETWORK that send no token. Repeat the flag, or separate rules with semicolons
     #[arg(long, env = "REGISTRY_ANONYMOUS", value_name = "NETWORK=GRANT[,GRANT]", value_delimiter = ';', value_parser = Value(str::parse::<AnonymousRule>))]
     pub anonymous: Vec<AnonymousRule>,
+    /// Networks that may read and change everything, through a port that has no authentication. A node needs them to listen
+    /// beyond loopback without --root-token-file, or for its peers without --tls-ca
+    #[arg(long, env = "REGISTRY_OPEN_TO", value_name = "CIDR", value_delimiter = ',', value_parser = Value(parse_network))]
+    pub open_to: Vec<IpNet>,
     /// Append every change and every denial to this file, as lines of JSON
     #[arg(long, env = "REGISTRY_AUDIT_LOG", value_name = "FILE")]
     pub audit_log: Option<PathBuf>,
@@ -105,7 +110,13 @@ impl SecurityArgs {
         AccessConfig {
             root_token_file: self.root_token_file.clone(),
             anonymous: self.anonymous.clone(),
+            open_to: self.open_networks(),
             audit_log: self.audit_log.clone(),
         }
+    }
+
+    /// Returns the networks of `--open-to`, if it has any.
+    pub fn open_networks(&self) -> Option<OpenNetworks> {
+        (!self.open_to.is_empty()).then(|| OpenNetworks(self.open_to.clone()))
     }
 }

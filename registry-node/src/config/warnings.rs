@@ -6,59 +6,37 @@ use clap::CommandFactory;
 use flux_tls::rustls::{client::verify_server_name, server::ParsedCertificate};
 use registry_core::config::{Config, TlsMode};
 
+use super::open_ports::{is_beyond_loopback, peer_remedy};
 use crate::cli::Args;
 
 /// Returns the warnings for a node that runs with `config` and the access settings of `args`.
 pub fn of(args: &Args, config: &Config) -> Vec<String> {
     let (security, tls) = (&args.security, config.tls.as_deref());
-    let is_open = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
     let adapters = &args.adapters;
-    let open_client_ports =
-        [[config.rest, config.grpc].into_iter().find(is_open), adapters.consul, adapters.eureka];
+    let is_reachable = |address: &SocketAddr| is_beyond_loopback(*address);
+    let client_ports =
+        [[config.rest, config.grpc].into_iter().find(is_reachable), adapters.consul, adapters.eureka];
     let has_tokens = security.root_token_file.is_some();
     let clients_need_tls = tls.is_some_and(|tls| tls.client_mode == TlsMode::Require);
     let peers_need_tls = tls.is_some_and(|tls| tls.peer_mode == Some(TlsMode::Require));
     let has_client_ca = security.tls_client_ca.is_some();
-    let peer_remedy = match security.tls_ca {
-        Some(_) => "finish the migration with --peer-tls-mode require",
-        None => "set --tls-cert, --tls-key and --tls-ca",
-    };
     let mut warnings = Vec::new();
-    let is_authenticated = has_tokens || (clients_need_tls && has_client_ca);
-    for address in open_client_ports.into_iter().flatten().filter(is_open) {
-        if has_tokens && !clients_need_tls {
-            warnings.push(format!(
+    if has_tokens && !clients_need_tls {
+        warnings.extend(client_ports.into_iter().flatten().filter(is_reachable).map(|address| {
+            format!(
                 "{address} accepts tokens in plain text, which others on the network can read: use TLS with --tls-mode require"
-            ));
-        } else if !is_authenticated {
-            warnings.push(format!(
-                "listening on {address} without authentication, so any client that reaches it can read and change \
-                 everything: set --root-token-file"
-            ));
-        }
+            )
+        }));
     }
-    if adapters.run_checks && !is_authenticated && adapters.consul.as_ref().is_some_and(is_open) {
-        warnings.push(
-            "--run-checks without authentication lets any client make the leader send requests to other hosts: set \
-             --root-token-file"
-                .into(),
-        );
-    }
-    match adapters.dns {
-        Some(address) if has_tokens && security.anonymous.is_empty() => warnings.push(format!(
-            "DNS on {address} resolves no service, because DNS clients have no token: set --anonymous NETWORK=read"
-        )),
-        Some(address) if !has_tokens && is_open(&address) => warnings.push(format!(
-            "DNS on {address} answers any client that reaches it: set --root-token-file, and --anonymous NETWORK=read \
-             for your networks"
-        )),
-        _ => {}
-    }
-    if !peers_need_tls && (has_tokens || is_open(&config.peer)) {
-        let effect = if has_tokens { "bypasses tokens" } else { "can change everything" };
+    if let Some(address) = adapters.dns.filter(|_| has_tokens && security.anonymous.is_empty()) {
         warnings.push(format!(
-            "the peer port {} accepts plain text without authentication, so any client that reaches it {effect}: \
-             {peer_remedy}",
+            "DNS on {address} resolves no service, because DNS clients have no token: set --anonymous NETWORK=read"
+        ));
+    }
+    if has_tokens && !peers_need_tls {
+        let remedy = peer_remedy(args);
+        warnings.push(format!(
+            "the peer port {} accepts plain text, so a client on this machine or in --open-to bypasses tokens: {remedy}",
             config.peer
         ));
     }

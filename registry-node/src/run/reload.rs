@@ -105,7 +105,8 @@ impl Reloader {
             (args.id, tls.tls_cert.is_some(), tls.tls_ca.is_some(), tls.tls_client_ca.is_some())
         };
         let can_replace_tls = shape(&old.args) == shape(&args);
-        let access = args.security.access();
+        // The peer port and the listeners' addresses stay as they are until a restart, so their networks do too.
+        let access = AccessConfig { open_to: old.args.security.open_networks(), ..args.security.access() };
         self.access.reload(&access)?;
         if let (Some(running), Some(new)) = (&old.config.tls, config.tls.and_then(Arc::into_inner))
             && can_replace_tls

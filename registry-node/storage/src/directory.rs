@@ -1,6 +1,7 @@
 //! The file system backend: a node's directory with the database, the manifest and any damaged databases.
 
 use std::{
+    ffi::OsString,
     fs::{self, File, TryLockError},
     io::{self, Write},
     os::unix::fs::FileExt,
@@ -12,15 +13,17 @@ use failpoints::Bug;
 use super::{
     Error, StoreKind,
     database::{Database, JOURNAL},
-    disk::{Backend, in_use, inject_io_error},
+    disk::{Backend, in_use, inject_io_error, make_private},
     journal::Damage,
     manifest::Manifest,
+    space::BALLAST,
 };
 
 /// The name of the database's directory.
 pub const DATABASE: &str = "sled";
 /// The file name of the manifest.
 pub const MANIFEST_FILE: &str = "sidecar";
+const LOCK_FILE: &str = "lock";
 
 /// A node's directory: `sled/`, the manifest `sidecar`, `sled.damaged-N/`, and a `lock` that a running node holds.
 pub struct Directory {
@@ -60,7 +63,7 @@ impl Directory {
 
     fn lock(dir: &Path) -> io::Result<Self> {
         create_dir(dir)?;
-        let lock = File::options().create(true).append(true).open(dir.join("lock"))?;
+        let lock = File::options().create(true).append(true).open(dir.join(LOCK_FILE))?;
         lock.try_lock().map_err(|error| match error {
             TryLockError::WouldBlock => in_use(),
             TryLockError::Error(error) => error,
@@ -156,12 +159,19 @@ impl Backend for Directory {
 }
 
 /// Creates a node's directory if necessary and syncs its parent. A directory lost in a power failure would look like a
-/// wiped one.
+/// wiped one. Only the node's user may enter it, unless it also has the files of other programs.
 pub(super) fn create_dir(dir: &Path) -> io::Result<()> {
-    if dir.is_dir() {
-        return Ok(());
+    if !dir.is_dir() {
+        fs::create_dir_all(dir)?;
+        let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
+        File::open(parent.unwrap_or(Path::new(".")))?.sync_all()?;
     }
-    fs::create_dir_all(dir)?;
-    let parent = dir.parent().filter(|parent| !parent.as_os_str().is_empty());
-    File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+    let names = fs::read_dir(dir)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>()?;
+    let own = [DATABASE, MANIFEST_FILE, LOCK_FILE, BALLAST, "lost+found"];
+    let is_own =
+        |name: &OsString| Path::new(name).file_stem().is_some_and(|stem| own.iter().any(|own| stem == *own));
+    if names.iter().all(is_own) {
+        make_private(dir)?;
+    }
+    Ok(())
 }

@@ -14,6 +14,7 @@ use std::{
     ffi::OsString,
     fs::{self, File},
     io,
+    os::unix::fs::PermissionsExt,
     panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
     time::{Duration, Instant, SystemTime},
@@ -141,6 +142,7 @@ impl Sled {
     /// Opens or creates the database in `dir`. Panics inside sled, which damage can cause, become errors.
     pub fn open(dir: &Path) -> io::Result<Self> {
         fs::create_dir_all(dir)?;
+        make_private(dir)?;
         remove_unfinished_snapshots(dir)?;
         let path = dir.to_path_buf();
         let opened = catch_unwind(move || {
@@ -340,6 +342,19 @@ pub(super) fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
     let text =
         panic.downcast_ref::<String>().cloned().or_else(|| panic.downcast_ref::<&str>().map(|s| (*s).into()));
     text.unwrap_or_else(|| "the database could not be opened".into())
+}
+
+/// Gives a directory the mode 700, because keys are stored unencrypted. One that belongs to another user, as a container's
+/// volume may, or whose file system has no modes, stays as it is.
+pub(super) fn make_private(dir: &Path) -> io::Result<()> {
+    match fs::set_permissions(dir, fs::Permissions::from_mode(0o700)) {
+        Err(error)
+            if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported) =>
+        {
+            Ok(())
+        }
+        result => result,
+    }
 }
 
 #[cfg(test)]

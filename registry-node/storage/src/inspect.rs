@@ -16,7 +16,7 @@ use super::{
     FORMAT, Purged, Slot, Snapshot, StoreKind,
     database::Database,
     directory::{DATABASE, MANIFEST_FILE},
-    disk::{Disk, RELEASE_POLL, RELEASE_WITHIN, Tree, catch_panic},
+    disk::{Disk, RELEASE_POLL, RELEASE_WITHIN, Tree, catch_panic, make_private},
     frame::{self, Frame},
     journal::Damage,
     manifest::{Manifest, Record, State, Unreadable},
@@ -160,6 +160,7 @@ impl Inspection {
         manifest_state: &ManifestState,
     ) -> io::Result<()> {
         let copy = tempfile::tempdir()?;
+        make_private(copy.path())?;
         let copy = copy.path().join(DATABASE);
         copy_all(&dir.join(DATABASE), &copy)?;
         let kind = self.log_store.unwrap_or(StoreKind::Journal);

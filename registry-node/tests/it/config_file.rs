@@ -74,14 +74,20 @@ fn check_reads_certificates_and_warns_about_open_ports() {
     expect(TOKENS[0], 78, "expected lines of the form");
 
     let open = "rest: 10.0.0.1:8081\ngrpc: 10.0.0.1:9091\npeer: 10.0.0.1:7091\n";
-    expect(open, 0, "listening on 10.0.0.1:8081 without authentication");
+    expect(open, 78, "node.yaml:1:1: rest 10.0.0.1:8081 would let every machine");
+    expect(&format!("{open}rootTokenFile: root.token"), 78, "peer 10.0.0.1:7091 would let every machine");
+    expect(&format!("{open}openTo: 10.0.0.1/24"), 78, "has host bits set");
     expect("rootTokenFile: root.token", 0, "bypasses tokens");
     expect(
-        &format!("{open}{TLS}rootTokenFile: root.token\ntlsMode: prefer"),
+        &format!("{open}{TLS}rootTokenFile: root.token\ntlsMode: prefer\nopenTo: 10.0.0.0/24"),
         0,
         "accepts tokens in plain text",
     );
-    for safe in ["id: 1".to_owned(), format!("{open}{TLS}rootTokenFile: root.token")] {
+    for safe in [
+        "id: 1".to_owned(),
+        format!("{open}openTo: [10.0.0.0/24]"),
+        format!("{open}{TLS}rootTokenFile: root.token"),
+    ] {
         let (code, output) = check(pki.dir(), &safe, &[], &[]);
         assert!(code == Some(0) && !output.contains("warning"), "{output}");
     }

@@ -97,8 +97,10 @@ fn deletion_of_a_prefix_names_its_keys_and_can_be_previewed() {
         let file = Value::from_iter(names.map(|key| json!({ "Key": key, "Value": null })));
         run(cluster, &format!("kv import {file}")).await.ok();
 
-        let preview = run(cluster, "kv delete --prefix test --dry-run").await;
-        let listed = preview.ends(0, r#"outside "test/": "test2/a""#);
+        run(cluster, "kv delete --prefix test").await.ends(2, "would also delete");
+        run(cluster, "kv delete --prefix *").await.ends(2, "--all");
+        let preview = run(cluster, "kv delete --prefix test* --dry-run").await;
+        let listed = preview.ok();
         assert!(listed.starts_with(b"test/00\n") && listed.ends_with(b"test2/a\nwould delete 12 keys\n"));
         assert_eq!(run(cluster, "kv delete other --dry-run").await.ok(), b"other\nwould delete 1 key\n");
         run(cluster, "kv delete test --dry-run").await.ends(3, "does not exist");

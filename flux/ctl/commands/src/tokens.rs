@@ -80,12 +80,6 @@ async fn create(session: &mut Session<'_>, what: &Create) -> Result<(), CliError
     let Create { name, grants, expires, out, force, reason } = what;
     for (_, prefix) in grants.iter().filter_map(|grant| grant.strip_prefix("kv-")?.split_once(':')) {
         warn_of_slash(session, prefix);
-        if !prefix.is_empty() && !prefix.ends_with(['/', '*']) {
-            session.log(&format!(
-                "warning: the prefix {prefix:?} does not end with a slash, so the grant also covers keys such as \
-                 \"{prefix}2/secret\"; write {prefix}/ for one folder, or {prefix}* to confirm the wider grant"
-            ));
-        }
     }
     let file = match out {
         Some(path) => OutFile::prepare(path, *force, 0o600).await?,

@@ -10,9 +10,11 @@ use std::{
 };
 
 use flux_input::{output, token};
-use ipnet::{IpNet, Ipv4Net};
-use registry_catalog::{GRANTS_MAX, Grant, Grants, TokenHash};
+use ipnet::IpNet;
+use registry_catalog::{GRANTS_MAX, Grant, Grants, Invalid, TokenHash};
 use tracing::warn;
+
+use super::networks::{OpenNetworks, parse_network};
 
 /// Maximum length of a root token.
 const TOKEN_BYTES_MAX: usize = 4_096;
@@ -32,6 +34,8 @@ pub struct AccessConfig {
     pub root_token_file: Option<PathBuf>,
     /// The grants of callers that send no token.
     pub anonymous: Vec<AnonymousRule>,
+    /// The callers that are served while authentication is off. `None` stands for all that reach the node.
+    pub open_to: Option<OpenNetworks>,
     /// The file to which audit lines are appended.
     pub audit_log: Option<PathBuf>,
 }
@@ -132,6 +136,24 @@ fn read_root_tokens(path: &Path) -> Result<Vec<TokenHash>, String> {
     }
 }
 
+/// Parses the grants that an operator gives. A prefix of keys that ends inside a name also covers the neighbours of that
+/// name, so it needs a final `*`. Stored grants have no such mark.
+pub fn parse_new_grants(texts: &[impl AsRef<str>]) -> Result<Grants, Invalid> {
+    let grants = Grants::parse(texts)?;
+    for text in texts.iter().map(AsRef::as_ref) {
+        if let Some((_, prefix)) = text.strip_prefix("kv-").and_then(|rest| rest.split_once(':'))
+            && prefix.ends_with(char::is_alphanumeric)
+        {
+            let why = format!(
+                "has {text:?}, which would also cover keys such as \"{prefix}2/secret\": write {text}/ for one folder, \
+                 or {text}* for all keys that start with {prefix}"
+            );
+            return Err(Invalid::new("grants", why));
+        }
+    }
+    Ok(grants)
+}
+
 /// The grants of the callers in one network that send no token.
 #[derive(Debug, Clone, PartialEq)]
 pub struct AnonymousRule {
@@ -146,7 +168,7 @@ impl AnonymousRule {
         if grants.is_empty() {
             return Err(format!("network {network} has no grant; add one, such as read or register:web"));
         }
-        let grants = Grants::parse(grants.iter().map(|grant| grant.as_ref().trim()));
+        let grants = parse_new_grants(&Vec::from_iter(grants.iter().map(|grant| grant.as_ref().trim())));
         let grants = grants.map_err(|invalid| format!("the list of grants for {network} {}", invalid.why))?;
         Ok(AnonymousRule { network, grants })
     }
@@ -160,27 +182,6 @@ impl AnonymousRule {
     pub(super) fn grants(&self) -> impl Iterator<Item = &Grant> {
         self.grants.iter()
     }
-}
-
-fn parse_network(text: &str) -> Result<IpNet, String> {
-    let parsed = text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from));
-    let network = parsed.map_err(|_| {
-        format!("network {text:?} is not an IP address or a CIDR range; write it like 10.0.0.0/8 or fd00::/8")
-    })?;
-    // The author may have meant the one host, and the range would grant much more.
-    if network != network.trunc() {
-        let (range, host) = (network.trunc(), network.addr());
-        return Err(format!(
-            "network {text} has host bits set; write {range} for the range, or {host} for the host"
-        ));
-    }
-    Ok(match (network.addr().to_canonical(), network) {
-        (IpAddr::V4(address), IpNet::V6(mapped)) => {
-            let prefix = mapped.prefix_len().saturating_sub(96);
-            Ipv4Net::new(address, prefix).expect("an IPv6 prefix has at most 128 bits").into()
-        }
-        _ => network,
-    })
 }
 
 impl FromStr for AnonymousRule {

@@ -7,8 +7,8 @@ use axum::{
     response::IntoResponse,
 };
 use proto::registry::v1 as pb;
-use registry_catalog::{Grant, Grants, Invalid};
-use registry_core::registry::Error;
+use registry_catalog::{Grant, Invalid};
+use registry_core::{access::parse_new_grants, registry::Error};
 
 use super::{client::Client, rest::respond};
 use crate::{
@@ -42,7 +42,7 @@ pub async fn create_token(
     client: Client,
 ) -> Result<pb::CreateTokenResponse, Error> {
     let pb::CreateTokenRequest { name, grants, ttl_ms, by, why } = request;
-    let (grants, ttl) = (Grants::parse(grants)?, (ttl_ms > 0).then_some(Duration::from_millis(ttl_ms)));
+    let (grants, ttl) = (parse_new_grants(&grants)?, (ttl_ms > 0).then_some(Duration::from_millis(ttl_ms)));
     let answer = client.registry.create_token(&name, grants, ttl, client.caller(by, why)?).await?;
     let (header, info) = (Some(header(&answer.header)), Some(info(&answer.value.token)));
     Ok(pb::CreateTokenResponse { header, token: answer.value.secret, info })

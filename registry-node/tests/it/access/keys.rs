@@ -238,21 +238,24 @@ async fn new_grants_do_not_read_earlier_values() {
 }
 
 #[tokio::test]
-async fn token_create_warns_of_a_prefix_that_is_no_folder() {
+async fn grant_for_a_prefix_that_ends_inside_a_name_needs_a_star() {
     let secured = Secured::start(1, &[]).await;
-    for (name, grant, warns) in
-        [("a", "kv-read:app", true), ("b", "kv-read:app/", false), ("c", "kv-write:app*", false)]
+    ctl(&secured, ROOT, "token create a --grant kv-read:app")
+        .await
+        .expect(2, "write kv-read:app/ for one folder");
+    let body = r#"{"name": "a", "grants": ["kv-write:app"]}"#;
+    assert_eq!(secured.leader.call(ROOT, "POST /v1/tokens", body).await.status, 400);
+    ctl(&secured, ROOT, "kv put apple/secret red").await.expect(0, "");
+    for (name, grant, code) in [("b", "kv-read:app/", 5), ("c", "kv-read:app-", 5), ("d", "kv-write:app*", 0)]
     {
-        let created =
-            ctl(&secured, ROOT, &format!("token create {name} --grant {grant}")).await.expect(0, "");
-        assert_eq!(created.err.contains("does not end with a slash"), warns, "{created:?}");
+        ctl(&secured, &secured.token(name, &[grant]).await, "kv get apple/secret").await.expect(code, "");
     }
 }
 
 #[tokio::test]
 async fn import_that_cannot_finish_writes_nothing() {
     let secured = Secured::start(1, &["--key-store-bytes-max=100000"]).await;
-    let app = secured.token("app", &["kv-write:app/", "kv-read:z"]).await;
+    let app = secured.token("app", &["kv-write:app/", "kv-read:z*"]).await;
     let import = async |token: &str, entries: Vec<(String, usize)>| {
         let record = |(key, bytes): (String, usize)| json!({ "key": key, "value": "AAAA".repeat(bytes / 3) });
         let file = secured.file("keys.json");
@@ -264,7 +267,7 @@ async fn import_that_cannot_finish_writes_nothing() {
     let and_z = |count: usize| small(count).chain([("z".to_owned(), 0)]).collect();
     import(ROOT, small(201).collect()).await.expect(1, "would have 100299 bytes");
     import(&app, and_z(130)).await.expect(5, r#"kv-write for "z""#);
-    ctl(&secured, &app, "kv delete --prefix app --dry-run").await.expect(5, "kv-write");
+    ctl(&secured, &app, "kv delete --prefix app* --dry-run").await.expect(5, "kv-write");
     assert_eq!(secured.leader.metric("registry_keys").await, 0);
 
     // The new keys fit only after the last one has shrunk.

@@ -52,7 +52,7 @@ async fn http_adapters_use_the_tls_settings_of_the_client_ports() {
 }
 
 #[test]
-fn check_validates_the_keys_and_warns_about_open_ports() {
+fn check_validates_the_keys_and_refuses_open_ports() {
     let dir = tempfile::tempdir().expect("a directory");
     std::fs::write(dir.path().join("root.token"), super::ROOT).expect("written");
     for (text, code, expected) in [
@@ -60,10 +60,11 @@ fn check_validates_the_keys_and_warns_about_open_ports() {
         ("dnsDomain: a..b", 78, "dnsDomain: invalid value"),
         ("datacenter: a.b", 78, "datacenter: invalid value"),
         ("consul: 8500", 78, "expected an IP address and a port"),
-        ("eureka: :8761", 0, "listening on 0.0.0.0:8761 without authentication"),
-        ("consul: :8500\nrunChecks: true", 0, "--run-checks without authentication"),
+        ("eureka: :8761", 78, "eureka 0.0.0.0:8761 would let every machine"),
+        ("consul: :8500", 78, "consul 0.0.0.0:8500 would let every machine"),
+        ("consul: :8500\ndns: :8600\nopenTo: [10.0.0.0/8]", 0, "is valid"),
         ("consul: :8500\nrootTokenFile: root.token", 0, "0.0.0.0:8500 accepts tokens in plain text"),
-        ("dns: :8600", 0, "DNS on 0.0.0.0:8600 answers any client"),
+        ("dns: :8600", 78, "dns 0.0.0.0:8600 would let every machine"),
         ("dns: localhost:8600\nrootTokenFile: root.token", 0, "resolves no service"),
     ] {
         let file = dir.path().join("node.yaml");

@@ -43,7 +43,8 @@ pub struct Delete {
     /// The key. If it is a lock, its holder loses it.
     #[arg(required_unless_present = "all", value_parser = NonEmptyStringValueParser::new())]
     key: Option<String>,
-    /// Delete all keys that start with KEY, including locks.
+    /// Delete all keys that start with KEY, including locks. A KEY that ends with a letter or digit needs a final *, as in
+    /// 'shop*'.
     #[arg(long, alias = "recurse", conflicts_with = "cas")]
     prefix: bool,
     /// Delete every key of the store, including locks.
@@ -149,6 +150,29 @@ async fn value(session: &Session<'_>, what: &Put) -> Result<Vec<u8>, CliError> {
     }
 }
 
+impl Delete {
+    /// Returns the key or the prefix. A prefix that ends inside a name, such as `shop`, also selects `shopping/`.
+    fn selection(&self) -> Result<Option<&str>, CliError> {
+        let Some(given) = self.key.as_deref().filter(|_| self.prefix) else { return Ok(self.key.as_deref()) };
+        match given.strip_suffix('*') {
+            Some("") => Err(CliError::Usage {
+                what: "the prefix * selects every key".to_owned(),
+                hint: "to delete them all, give --all instead".to_owned(),
+            }),
+            Some(prefix) => Ok(Some(prefix)),
+            None if given.ends_with(char::is_alphanumeric) => Err(CliError::Usage {
+                what: format!(
+                    "the prefix {given:?} would also delete keys such as {:?}",
+                    format!("{given}2/a")
+                ),
+                hint: "end it with / for one folder, or with * in quotes for all keys that start with it"
+                    .to_owned(),
+            }),
+            None => Ok(Some(given)),
+        }
+    }
+}
+
 pub(super) async fn delete(session: &mut Session<'_>, what: &Delete) -> Result<(), CliError> {
     if what.dry_run {
         return preview(session, what).await;
@@ -156,7 +180,7 @@ pub(super) async fn delete(session: &mut Session<'_>, what: &Delete) -> Result<(
     // The response to a deletion has only a count.
     let names = if what.prefix || what.all { matching(session, what).await?.value } else { Vec::new() };
     let options = &what.options;
-    let answer = match &what.key {
+    let answer = match what.selection()? {
         Some(key) => {
             let begun = options.begin(session, key);
             let transaction = if what.prefix { begun.delete_prefix(key) } else { begun.delete(key) };
@@ -185,7 +209,7 @@ pub(super) async fn delete(session: &mut Session<'_>, what: &Delete) -> Result<(
 
 /// Lists the keys that `delete` would delete, and fails where it would fail.
 async fn preview(session: &mut Session<'_>, what: &Delete) -> Result<(), CliError> {
-    let key = what.key.as_deref().unwrap_or_default();
+    let key = what.selection()?.unwrap_or_default();
     check_writable(session, CANNOT_DELETE, [key].into_iter()).await?;
     if !what.all {
         // This transaction only checks the conditions.
@@ -212,23 +236,13 @@ async fn preview(session: &mut Session<'_>, what: &Delete) -> Result<(), CliErro
     Ok(())
 }
 
-/// Returns the keys that the command selects. Warns if a prefix selects both a folder and its neighbours.
+/// Returns the keys that the command selects.
 async fn matching(session: &Session<'_>, what: &Delete) -> Result<Answer<Vec<String>>, CliError> {
-    let key = what.key.as_deref().unwrap_or_default();
+    let key = what.selection()?.unwrap_or_default();
     let listed = session.client.keys().list_without_values(key).await;
-    let answer = listed.map_err(|error| failed(CANNOT_DELETE, error))?.map(|entries| {
+    Ok(listed.map_err(|error| failed(CANNOT_DELETE, error))?.map(|entries| {
         Vec::from_iter(
             entries.into_iter().map(|it| it.key).filter(|name| what.prefix || what.all || name == key),
         )
-    });
-    let folder = format!("{key}/");
-    let (inside, outside): (Vec<&String>, Vec<&String>) =
-        answer.value.iter().filter(|name| *name != key).partition(|name| name.starts_with(&folder));
-    if what.prefix && !key.ends_with('/') && !inside.is_empty() && !outside.is_empty() {
-        session.log(&format!(
-            "warning: the prefix also selects keys outside {folder:?}: {}",
-            name_keys(&outside)
-        ));
-    }
-    Ok(answer)
+    }))
 }

@@ -32,7 +32,7 @@ pub fn accept(
 ) -> impl Stream<Item = io::Result<DetectedConnection>> + use<> {
     let (ready, begun) = mpsc::channel(1);
     let (max, patience) = (config.limits.peer_connections_max, config.limits.head_timeout);
-    let tls = config.tls.clone();
+    let (tls, open_to) = (config.tls.clone(), config.peer_open_to.clone());
     let tasks = tracker.clone();
     tracker.spawn(async move {
         let permits = Arc::new(Semaphore::new(max));
@@ -52,6 +52,7 @@ pub fn accept(
                 );
                 continue;
             };
+            let is_outside = open_to.as_ref().is_some_and(|networks| !networks.contains(from.ip()));
             let (ready, stop, tls) = (ready.clone(), stop.clone(), tls.clone());
             tasks.spawn(async move {
                 let _ = stream.set_nodelay(true); // a failure only affects latency
@@ -62,7 +63,7 @@ pub fn accept(
                 let Ok(Ok(peer)) = timeout(patience, DetectedConnection::new(stream, acceptor)).await else {
                     return;
                 };
-                if peer.is_http2() && is_acceptable(&peer, mode, from) {
+                if peer.is_http2() && is_acceptable(&peer, mode, from, is_outside) {
                     stop.run_until_cancelled(ready.send(Ok(peer.with_permit(permit)))).await;
                 }
             });
@@ -71,8 +72,14 @@ pub fn accept(
     ReceiverStream::new(begun)
 }
 
-/// Returns whether `peer` has authenticated as `mode` requires, and logs a refusal.
-fn is_acceptable(peer: &DetectedConnection, mode: Option<TlsMode>, from: SocketAddr) -> bool {
+/// Returns whether `peer` has authenticated as `mode` requires, and logs a refusal. One that `is_outside` the open
+/// networks needs TLS in every mode.
+fn is_acceptable(
+    peer: &DetectedConnection,
+    mode: Option<TlsMode>,
+    from: SocketAddr,
+    is_outside: bool,
+) -> bool {
     let why = match peer.is_tls() {
         true if peer.node_id().is_none() => {
             "its certificate is not bound to a node id; a client must use the REST or gRPC port"
@@ -80,6 +87,7 @@ fn is_acceptable(peer: &DetectedConnection, mode: Option<TlsMode>, from: SocketA
         false if mode == Some(TlsMode::Require) => {
             "it uses plain text, but this node requires TLS; start a peer with --tls-ca, and with a mode other than allow"
         }
+        false if is_outside => "it uses plain text, and --open-to does not have its address",
         _ => return true,
     };
     if is_new_warning(format!("{} {why}", from.ip())) {
