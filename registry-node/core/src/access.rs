@@ -182,6 +182,16 @@ impl Access {
         &self.0.metrics
     }
 
+    /// Identifies a caller while authentication is off.
+    pub(crate) fn identify_by_address(&self, address: Option<IpAddr>) -> Result<Identity, Rejection> {
+        match self.0.policy.load().open_to.as_ref().zip(address) {
+            Some((networks, address)) if !networks.contains(address) => {
+                Err(Rejection::OutsideNetworks { address: address.to_canonical() })
+            }
+            _ => Ok(Identity::UNRESTRICTED),
+        }
+    }
+
     /// Identifies a caller at Unix time `now_ms`, as far as this node's `catalog` knows.
     pub(crate) fn identify(
         &self,
@@ -192,12 +202,7 @@ impl Access {
     ) -> Result<Identity, Rejection> {
         let policy = self.0.policy.load();
         match credential {
-            _ if policy.root.is_empty() => match policy.open_to.as_ref().zip(address) {
-                Some((networks, address)) if !networks.contains(address) => {
-                    Err(Rejection::OutsideNetworks { address: address.to_canonical() })
-                }
-                _ => Ok(Identity::UNRESTRICTED),
-            },
+            _ if policy.root.is_empty() => self.identify_by_address(address),
             Credential::Malformed => Err(Rejection::Malformed),
             Credential::Absent => {
                 let rules =

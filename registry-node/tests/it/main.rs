@@ -67,6 +67,8 @@ mod membership;
 #[cfg(feature = "system-tests")]
 mod names;
 #[cfg(feature = "system-tests")]
+mod open_node;
+#[cfg(feature = "system-tests")]
 mod original;
 #[cfg(feature = "system-tests")]
 mod peer_tls;

@@ -14,7 +14,7 @@ use super::ctl::ctl;
 use super::node::{Cluster, Node};
 
 /// Returns true inside the namespaces. Otherwise it runs the calling test in new ones, and returns false.
-fn isolate() -> bool {
+pub fn isolate() -> bool {
     const MARKER: &str = "FLUX_TEST_IS_ISOLATED";
     const SETUP: &str = r#"ip link set lo up && mount --bind "$0" /etc && exec "$@""#;
     if env::var_os(MARKER).is_some() {

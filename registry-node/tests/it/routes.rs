@@ -317,6 +317,36 @@ async fn add_keeps_the_options_that_it_does_not_name() {
 }
 
 #[tokio::test]
+async fn internal_service_becomes_public_only_on_purpose() {
+    let cluster = Cluster::start(1, &[]).await;
+    let node = &cluster.nodes[0].rest;
+    for (line, code) in [
+        ("service set pay --internal --route pay.internal", 6),
+        ("run pay --host 127.0.0.1 --port auto --internal --route pay -- false", 6),
+        ("service set pay --internal", 0),
+        ("service set pay --route pay.example.com", 6),
+        ("service set pay --route pay.example.com --dry-run", 6),
+        ("service set pay --route pay.internal --policy office", 0),
+        ("service set pay --add --route hooks.example.com --allow-public", 0),
+        ("service set pay --add --route hooks.example.com --route-timeout 1m", 0),
+        ("service set pay --internal", 0),
+        ("service set shop --route shop.example.com", 0),
+        ("service set shop --internal", 6),
+        ("service set shop --internal --allow-public", 0),
+        ("service set old --route old.example.com", 0),
+        ("service set old --internal --route none", 0),
+        ("service set web --internal --route web.example.com", 0),
+    ] {
+        run(node, line).await.expect(code, if code == 6 { "the public would reach it" } else { "" });
+    }
+    let routes =
+        ["pay hooks.example.com/", "pay pay.internal/", "shop shop.example.com/", "web web.example.com/"];
+    let mut stored = listed(node).await;
+    stored.sort();
+    assert_eq!(stored, routes);
+}
+
+#[tokio::test]
 async fn service_with_only_a_tcp_port_can_be_stopped() {
     let cluster = Cluster::start(1, &[]).await;
     let node = &cluster.nodes[0].rest;

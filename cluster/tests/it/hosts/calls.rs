@@ -44,7 +44,10 @@ fn host_with_the_role_internal_calls_a_service_of_another() {
         })
         .await;
 
-        first.ctl("service set web --route web.internal").await.ok();
+        for line in ["service set web --route web.internal", "install web --route web.internal -- python3"] {
+            first.ctl(line).await.fails(6, "the public would reach it by these routes: web.internal/");
+        }
+        first.ctl("service set web --route web.internal --allow-public").await.ok();
         assert!(first.ctl("doctor").await.out.contains("looks internal"));
     });
 }

@@ -13,8 +13,8 @@ use flux_session::flags::calls::{self, CallFlags};
 use flux_session::flags::instance::Reason;
 use flux_session::flags::values::duration;
 use flux_session::output::{self, line, table};
+use flux_session::registry::exposure;
 use flux_session::{CliError, Session};
-use futures_util::future::LocalBoxFuture;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -150,6 +150,12 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
     };
     let (client, has_settings) = (reason.apply(&session.client), change != SettingsChange::default());
     let new_routes = route_flags.read(session, service).await?;
+    if !route_flags.allow_public {
+        let routes = new_routes.as_ref().map_or(&[][..], |new| &new.routes);
+        let replaces_routes = new_routes.is_some() && !route_flags.add;
+        let plan = exposure::Plan { service, internal: what.internal, routes, replaces_routes };
+        Box::pin(plan.require_private(&client)).await?;
+    }
     match &new_routes {
         Some(new) if route_flags.dry_run => {
             if Ok(*deadline) != duration(DEADLINE) {
@@ -194,9 +200,6 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         if what.calls.change().response_timeout_ms.is_some() {
             session.log("for a public route, give `--add --route HOST --route-timeout DURATION`");
         }
-    }
-    if is_internal && (what.internal.is_some() || new_routes.is_some()) {
-        Box::pin(warn_if_public(session, service)).await;
     }
     if *wait && has_settings {
         let barrier = session.client.settings_barrier(settings.revision).deadline(*deadline);
@@ -294,23 +297,6 @@ async fn require_none_keeps(
         names.join(", ")
     );
     Err(CliError::TimedOut { what, hint })
-}
-
-/// Names the routes by which the public still reaches an internal service.
-pub fn warn_if_public<'a>(session: &'a Session<'_>, service: &'a str) -> LocalBoxFuture<'a, ()> {
-    Box::pin(async move {
-        let mut routes =
-            session.client.routes(Some(service)).await.map(|list| list.value.routes).unwrap_or_default();
-        // A TCP listener is named after its address.
-        let address = |name: &str| name.strip_prefix("tcp://")?.parse::<std::net::SocketAddr>().ok();
-        routes.retain(|route| !address(&route.name).is_some_and(|it| it.ip().is_loopback()));
-        if !routes.is_empty() {
-            let names = output::some_of(routes.iter().map(|route| &route.name));
-            session.log(&format!(
-                "warning: {service} is internal, but the public reaches it by these routes: {names}"
-            ));
-        }
-    })
 }
 
 /// Points out settings that do not fit the instances that are up, which usually means a misspelt name.

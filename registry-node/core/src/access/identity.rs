@@ -26,6 +26,9 @@ pub enum Need<'a> {
     Service(Role, &'a ServiceName),
     /// One of the roles for this service, or for at least one service if it is not known yet.
     OneOf(&'static [Role], Option<&'a ServiceName>),
+    /// Like `OneOf`, for the service of a record that the caller has named by its id. A denial names that service only
+    /// to a caller that may read it.
+    OfRecord(&'static [Role], Option<&'a ServiceName>),
     /// `route` for this canonical host or wildcard. `None` is a route without a host, which needs `route` for all.
     Route(Option<&'a str>),
     /// `tcp-port` for this port.
@@ -63,7 +66,7 @@ impl Need<'_> {
             Need::Any(role) | Need::Keys(role, None | Some("")) => named(&[role], None),
             Need::Keys(role, Some(key)) => format!("{}:{key}", role.as_str()),
             Need::Service(role, service) => named(&[role], Some(service)),
-            Need::OneOf(roles, service) => named(roles, service),
+            Need::OneOf(roles, service) | Need::OfRecord(roles, service) => named(roles, service),
             Need::Route(Some(host)) => format!("route:{host}"),
             Need::Route(None) => named(&[Role::Route], None),
             Need::TcpPort(port) => format!("tcp-port:{port}"),
@@ -174,6 +177,7 @@ impl Identity {
             }
             Need::Any(role) => self.grants().allows_any(role),
             Need::Service(role, service) => self.allows(role, service),
+            Need::OfRecord(roles, service) => self.meets(Need::OneOf(roles, service)),
             Need::OneOf(roles, Some(service)) => roles.iter().any(|role| self.allows(*role, service)),
             Need::OneOf(roles, None) => roles.iter().any(|role| self.grants().allows_any(*role)),
             Need::Route(host) => self.grants().allows_route(host),

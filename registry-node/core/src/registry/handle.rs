@@ -91,7 +91,8 @@ impl Registry {
     /// Returns the handle of `client`, as far as this node knows its credential.
     pub(super) fn identify(core: &Arc<Core>, access: &Access, client: Client) -> Result<Self, Rejection> {
         let epoch = AtomicU64::new(access.epoch());
-        let (mut identity, mut has_auth_level, mut behind) = (Identity::UNRESTRICTED, false, None);
+        let (mut has_auth_level, mut behind) = (false, None);
+        let identity;
         if access.is_enabled() {
             let caught_up = core.consensus.caught_up();
             (identity, has_auth_level) = core.watchable.read(|catalog| {
@@ -100,6 +101,8 @@ impl Registry {
                 Ok((identity, catalog.feature_level() >= AUTH_LEVEL))
             })?;
             behind = caught_up.err().filter(|_| identity.is_replicated() || !has_auth_level);
+        } else {
+            identity = access.identify_by_address(client.address)?;
         }
         let (core, access) = (core.clone(), access.clone());
         Ok(Self(Arc::new(Session { core, access, client, identity, epoch, has_auth_level, behind })))
@@ -180,6 +183,12 @@ impl Registry {
         let (identity, grant) = (&self.0.identity, need.grant());
         let fields = json!({ "identity": identity.name(), "grant": grant });
         self.0.client.record_denial(&self.0.access, operation, "missing_grant", fields);
+        let grant = match need {
+            Need::OfRecord(roles, Some(service)) if !identity.allows(Role::Read, service) => {
+                format!("{} for another service", Need::OneOf(roles, None).grant())
+            }
+            _ => grant,
+        };
         let why = match identity.is_anonymous() {
             true => format!("a caller without a token lacks the grant {grant}: send a token that has it"),
             false => format!("token {} lacks the grant {grant}: use a token that has it", identity.name()),

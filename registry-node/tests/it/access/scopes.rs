@@ -27,7 +27,7 @@ async fn tokens_stay_within_their_services() {
 async fn ids_cannot_be_taken_over(secured: &Secured, web: &str, pay: &str) {
     let held = secured.leader.register(pay, "pay-1", "pay").await.json()["instance"].clone();
     let node = &secured.follower;
-    assert_denied(&node.register(web, "pay-1", "web").await, "register:pay");
+    assert_denied(&node.register(web, "pay-1", "web").await, "register for another service");
     assert_denied(&node.register(pay, "pay-1", "web").await, "register:web");
     let legacy = r#"{"id":"pay-1","serviceName":"web","url":"http://127.0.0.1:1","healthPath":"/"}"#;
     for (request, body) in [
@@ -39,8 +39,11 @@ async fn ids_cannot_be_taken_over(secured: &Secured, web: &str, pay: &str) {
         ("PUT /v1/instances/pay-1/status", r#"{"status":"DRAINING"}"#),
         ("POST /v1/instances/pay-1/drain", r#"{"force":true}"#),
     ] {
-        assert_denied(&node.call(web, request, body).await, "register:pay");
+        let denied = node.call(web, request, body).await;
+        assert_denied(&denied, "for another service");
+        assert!(!denied.json().to_string().contains(":pay"), "{}", denied.json());
     }
+    assert_denied(&node.call(web, "GET /v1/instances/pay-1", "").await, "read for another service");
 
     // A denied call does not affect the others in its pipeline.
     let own = secured.leader.register(web, "web-1", "web").await;
@@ -97,7 +100,7 @@ async fn concurrent_registrations_have_one_winner(secured: &Secured, web: &str, 
 async fn retries_are_deduplicated_per_identity(node: &Http, web: &str, pay: &str) {
     let (request, body) = ("PUT /v1/instances/pay-1/status?client=same&seq=1", r#"{"status":"UP"}"#);
     assert_eq!(node.call(pay, request, body).await.status, 200);
-    assert_denied(&node.call(web, request, body).await, "register:pay");
+    assert_denied(&node.call(web, request, body).await, "for another service");
     assert_eq!(node.call(pay, request, body).await.status, 200);
 }
 

@@ -28,7 +28,7 @@ async fn token_cannot_take_the_node_or_the_ids_of_another_service() {
     let native = |request| (request, json!({ "service": "web", "url": "http://127.0.0.1:1" }));
     let steps: [(&String, (&str, Value), u16, &str); 12] = [
         (&pay, external("pay", "db-1", "10.0.0.1"), 200, ""),
-        (&web, external("web", "DB-1", "10.0.0.9"), 403, "lacks the grant register:pay"),
+        (&web, external("web", "DB-1", "10.0.0.9"), 403, "lacks the grant register for another service"),
         (&web, external("web", "app-1", "10.0.0.9"), 403, "another service is on this node"),
         (&both, external("web", "db-1", "10.0.0.1"), 200, ""),
         (&web, external("web", "db-1", "10.0.0.1"), 200, ""),

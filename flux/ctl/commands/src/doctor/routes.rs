@@ -2,16 +2,14 @@
 
 use flux_client::{Client, RouteInfo, RouteState};
 use flux_input::command;
-use serde_json::Value;
+use flux_records::internal::SUFFIX;
+use flux_session::registry::exposure::{is_open, private_host};
 
 use super::checks::{About, Finding, Severity, count};
 use crate::routes::states;
 
 /// The most routes that get a finding of their own.
 const NAMED_MAX: usize = 20;
-
-const PRIVATE_SUFFIXES: [&str; 8] =
-    [".internal", ".localhost", ".local", ".lan", ".home.arpa", ".private", ".consul", ".svc"];
 
 /// Returns no finding if the routes cannot be listed. Other checks report a missing leader.
 pub(super) async fn examine(client: &Client) -> Vec<Finding> {
@@ -36,19 +34,10 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
 
 /// A name that no public DNS server knows protects nothing, because a client chooses its `Host`.
 fn looks_internal(RouteInfo { service, name, definition, .. }: &RouteInfo) -> Option<Finding> {
-    let has_suffix = |host: &str| PRIVATE_SUFFIXES.iter().any(|suffix| host.ends_with(suffix));
-    let host = match serde_json::from_str::<Value>(definition) {
-        Ok(route) if ["policy", "redirect", "respond"].iter().any(|key| !route[key].is_null()) => {
-            return None;
-        }
-        Ok(route) => {
-            let hosts = &route["match"]["host"];
-            let hosts = hosts.as_array().map_or(std::slice::from_ref(hosts), Vec::as_slice);
-            let mut hosts = hosts.iter().filter_map(Value::as_str);
-            hosts.find(|host| has_suffix(host) || !host.contains(['.', ':']))?.to_owned()
-        }
+    let host = match definition.as_str() {
         // Only the name of a route from a file or a tag is known. It starts with the host by default.
-        Err(_) => name.split(['/', ' ', ',']).find(|word| word.ends_with(PRIVATE_SUFFIXES[0]))?.to_owned(),
+        "" => name.split(['/', ' ', ',']).find(|word| word.ends_with(SUFFIX))?.to_owned(),
+        definition => private_host(definition).filter(|_| is_open(definition))?,
     };
     Some(Finding {
         check: "routes",

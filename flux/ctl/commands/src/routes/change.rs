@@ -38,14 +38,14 @@ pub(crate) struct ChangeFlags {
     /// Keep the service's other routes, which --route and --routes-file would otherwise remove. A route with the same
     /// match keeps the options that the command does not name.
     #[arg(long, requires = "routes")]
-    add: bool,
+    pub(crate) add: bool,
     /// Allow routes on a host that belongs to another service. It needs the grant operate for both services.
     #[arg(long, requires = "routes")]
     share_host: bool,
-    /// Allow a route without a policy to make a protected path public. This includes a path that was protected until
-    /// its route was removed.
-    #[arg(long, requires = "routes")]
-    allow_public: bool,
+    /// Allow a route without a policy to make an internal service or a protected path public. This includes a path that
+    /// was protected until its route was removed.
+    #[arg(long)]
+    pub(crate) allow_public: bool,
     /// Check the routes and print what would change.
     #[arg(long, requires = "routes", conflicts_with_all = ["wait", "min_ready", "min_drain", "traffic", "internal", "max_requests", "tcp_port", "tcp_tag", "response_timeout", "retry", "add_prefix"])]
     pub(crate) dry_run: bool,
@@ -54,6 +54,8 @@ pub(crate) struct ChangeFlags {
 /// The validated routes that a service is to have.
 pub(crate) struct Change<'a> {
     service: &'a str,
+    /// Those that the command names.
+    pub(crate) routes: Vec<StoredRoute>,
     request: RoutesChange,
     /// Whether the request only adds routes. The registry then skips a route instead of refusing it.
     only_adds: bool,
@@ -135,6 +137,7 @@ impl ChangeFlags {
             has_policy: routes.iter().any(has_policy),
             hosts,
             losses,
+            routes,
         }))
     }
 

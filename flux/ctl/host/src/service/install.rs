@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use clap::Args;
 use flux_client::Client;
-use flux_commands::service::warn_if_public;
 use flux_commands::{barriers, drains, pause, tcp_ports};
 use flux_routes::StoredRoute;
 use flux_session::files::dotenv;
 use flux_session::host::layout::{Layout, failed};
 use flux_session::host::secret;
 use flux_session::registry::digests::{self, Setup};
+use flux_session::registry::exposure;
 use flux_session::{CliError, Session};
 use flux_supervisor::{Run, UnitStatus, Variables, Words};
 use tokio::signal::unix::{SignalKind, signal};
@@ -332,6 +332,10 @@ impl Service<'_> {
         };
         let routes = Routes { client: self.layout.client(session, &token)?, service: self.name, wanted };
         if self.seed()?.is_none() {
+            let internal = run.internal.then_some(true);
+            let plan =
+                exposure::Plan { service: self.name, internal, routes: wanted, replaces_routes: false };
+            Box::pin(plan.require_private(&routes.client)).await?;
             if files.shares_host {
                 Box::pin(routes.share(session, self.layout)).await?;
             }
@@ -339,9 +343,6 @@ impl Service<'_> {
             if flags.has("internal") {
                 let stored = Box::pin(flux_supervisor::make_internal(&routes.client, &run, false)).await;
                 stored.map_err(|error| failed("cannot use --internal", &error))?;
-                if wanted.is_empty() {
-                    Box::pin(warn_if_public(session, self.name)).await;
-                }
             }
         }
 

@@ -54,7 +54,7 @@ pub(crate) async fn run_program(session: &Session<'_>, flags: &Run) -> Result<()
     process.socket = socket.as_ref().and_then(control::Listeners::descriptor);
     let add_routes = match inheritance {
         Some(_) => None,
-        None => Some(Box::pin(add_missing(session, &flags.instance.service, &flags.routes)).await?),
+        None => Some(Box::pin(add_missing(session, flags)).await?),
     };
     let supervise = supervise(session, &family, flags, (process, inheritance), requests);
     // These share the supervisor's task, so the watchdog falls silent if that task blocks.

@@ -177,15 +177,16 @@ pub(crate) async fn serve(
 
 /// Applies the route flags of `order` if they are new. [`next_launch`] reports an invalid order.
 async fn add_routes(session: &Session<'_>, first: &Run, order: &Order) -> Result<(), String> {
-    let Ok(Launch { flags, .. }) = order.clone().launch() else { return Ok(()) };
-    if flags.instance.service != first.instance.service || flags.routes == first.routes {
+    let Ok(launch) = order.clone().launch() else { return Ok(()) };
+    let flags = &launch.flags;
+    if flags.instance.service != first.instance.service
+        || (&flags.routes, flags.internal) == (&first.routes, first.internal)
+    {
         return Ok(());
     }
-    add_on_reload(session, &flags.instance.service, &flags.routes).await.map_err(|error| {
-        match error.explain(&[]) {
-            (_, what, hint) if hint.is_empty() => what,
-            (_, what, hint) => format!("{what}; {hint}"),
-        }
+    add_on_reload(session, &launch).await.map_err(|error| match error.explain(&[]) {
+        (_, what, hint) if hint.is_empty() => what,
+        (_, what, hint) => format!("{what}; {hint}"),
     })
 }
 

@@ -286,10 +286,6 @@ impl Run {
                 "without --follow, neither --version nor --version-file replaces `{version}` in a program's command or --directory",
             ),
             (
-                self.internal && !self.routes.is_empty(),
-                "--internal has no effect on --route, which is public whatever its name; callers with --uses need no route",
-            ),
-            (
                 self.image.is_none()
                     && self.tcp_port.is_some_and(|port| self.port == Some(Port::Fixed(port))),
                 "this host's balancer listens on --tcp-port too; give another --port, or keep the program off the loopback address",

@@ -3,14 +3,18 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use flux_client::{Error, RoutesChange};
+use flux_client::RoutesChange;
 use flux_routes::StoredRoute;
-use flux_session::flags::routes::{RouteFlags, command_for_options, refused};
+use flux_session::flags::routes::{command_for_options, refused};
 use flux_session::output::some_of;
+use flux_session::registry::exposure;
 use flux_session::{CliError, Session};
 use proto::registry::v1::RouteEntry;
 use proto::registry::v1::route_state::State;
 use tokio::time::{sleep, timeout};
+
+use crate::settings::flags::Run;
+use crate::settings::launch::Launch;
 
 /// The pause between attempts while the registry is unavailable.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -25,30 +29,33 @@ const LOOKUP_PAUSE: Duration = Duration::from_millis(50);
 /// registry, so the returned future keeps trying if it is unavailable.
 pub(crate) async fn add_missing<'a>(
     session: &'a Session<'_>,
-    service: &'a str,
-    flags: &RouteFlags,
+    flags: &'a Run,
 ) -> Result<impl Future<Output = Infallible> + 'a, CliError> {
-    let routes = flags.parse(service)?;
-    flags.warn_of_unused(session, &routes);
-    let change = RoutesChange::add_missing(routes.iter().map(StoredRoute::json));
+    let (service, launch) = (flags.instance.service.as_str(), Launch::first(flags.clone()));
+    let routes = flags.routes.parse(service)?;
+    flags.routes.warn_of_unused(session, &routes);
     let mut is_missing = false;
-    if !routes.is_empty() {
-        match session.stop.run_until_cancelled(add(session, service, change.clone())).await {
+    if !routes.is_empty() || flags.internal {
+        match session.stop.run_until_cancelled(add(session, &launch, &routes)).await {
             None => {}
             Some(Ok(())) => require_options(session, service, &routes).await?,
-            Some(Err(error)) if error.is_retryable() => {
-                session.log(&format!("warning: cannot add the routes yet, and will keep trying: {error}"));
-                is_missing = true;
+            Some(Err(CliError::Call { error, .. })) if error.is_retryable() => {
+                is_missing = !routes.is_empty();
+                if is_missing {
+                    session
+                        .log(&format!("warning: cannot add the routes yet, and will keep trying: {error}"));
+                }
             }
-            Some(Err(error)) => {
+            Some(Err(CliError::Call { error, .. })) => {
                 return Err(refused(service, error, "`registryctl service set --share-host`"));
             }
+            Some(Err(refusal)) => return Err(refusal),
         }
     }
     Ok(async move {
         while is_missing {
             sleep(RETRY_PAUSE).await;
-            match add(session, service, change.clone()).await {
+            match add(session, &launch, &routes).await {
                 Ok(()) => {
                     is_missing = false;
                     if let Err(CliError::Refused { what, hint }) =
@@ -57,9 +64,9 @@ pub(crate) async fn add_missing<'a>(
                         session.log(&format!("warning: {what}; {hint}"));
                     }
                 }
-                Err(error) if error.is_retryable() => {}
+                Err(CliError::Call { error, .. }) if error.is_retryable() => {}
                 Err(error) => {
-                    session.log(&format!("warning: cannot add the routes: {error}"));
+                    session.log(&format!("warning: {}", error.explain(&[]).1));
                     is_missing = false;
                 }
             }
@@ -68,29 +75,38 @@ pub(crate) async fn add_missing<'a>(
     })
 }
 
-/// Applies the route flags of a reload. A refusal is only logged, because the token of the running process may be older
-/// than the flags.
-pub(crate) async fn add_on_reload(
-    session: &Session<'_>,
-    service: &str,
-    flags: &RouteFlags,
-) -> Result<(), CliError> {
-    let routes = flags.parse(service)?;
-    if routes.is_empty() {
-        return Ok(());
-    }
-    let change = RoutesChange::add_missing(routes.iter().map(StoredRoute::json));
-    if let Err(error) = add(session, service, change).await {
-        session.log(&format!("warning: cannot add the routes: {error}"));
-        if error.is_retryable() {
-            return Ok(());
+/// Applies the route flags of a reload. The registry's refusal is only logged, because the token of the running process may
+/// be older than the flags.
+pub(crate) async fn add_on_reload(session: &Session<'_>, launch: &Launch) -> Result<(), CliError> {
+    let service = &launch.flags.instance.service;
+    let routes = launch.flags.routes.parse(service)?;
+    match add(session, launch, &routes).await {
+        Err(CliError::Call { error, .. }) => {
+            session.log(&format!("warning: cannot add the routes: {error}"));
+            if error.is_retryable() {
+                return Ok(());
+            }
         }
+        result => result?,
     }
     require_options(session, service, &routes).await
 }
 
-async fn add(session: &Session<'_>, service: &str, change: RoutesChange) -> Result<(), Error> {
-    let result = session.client.because("added by registryctl run").set_routes(service, change).await?.value;
+/// Fails with [`CliError::Call`] if a call fails, and otherwise if a route would expose an internal service.
+async fn add(session: &Session<'_>, launch: &Launch, routes: &[StoredRoute]) -> Result<(), CliError> {
+    let service = &launch.flags.instance.service;
+    // `install` has checked this, and its unit must start whatever has changed since.
+    if !launch.is_installed() {
+        let internal = launch.flags.internal.then_some(true);
+        let plan = exposure::Plan { service, internal, routes, replaces_routes: false };
+        Box::pin(plan.require_private(&session.client)).await?;
+    }
+    if routes.is_empty() {
+        return Ok(());
+    }
+    let change = RoutesChange::add_missing(routes.iter().map(StoredRoute::json));
+    let answer = session.client.because("added by registryctl run").set_routes(service, change).await;
+    let result = answer.map_err(|error| CliError::call("cannot add the routes", error))?.value;
     if !result.added.is_empty() {
         session.log(&format!("added the route {}", some_of(result.added.iter())));
     }

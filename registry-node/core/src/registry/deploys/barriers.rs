@@ -342,7 +342,7 @@ impl Registry {
         core.fresh(Consistency::Linearizable, 0).await?;
         let record = core.watchable.read(|catalog| catalog.get(id).cloned());
         let record = record.ok_or_else(|| Error::NotFound { id: id.to_string() })?;
-        self.require(operation, Need::OneOf(roles, Some(record.service())))?;
+        self.require(operation, Need::OfRecord(roles, Some(record.service())))?;
         Ok(Some(record))
     }
 

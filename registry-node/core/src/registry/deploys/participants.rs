@@ -101,7 +101,7 @@ impl Registry {
                     _ if self.identity().meets(Need::Any(Role::Balance)) => {
                         self.may_act("leave", &id, ownership, service.as_ref())?;
                     }
-                    _ => return Err(self.lacks("leave", Need::OneOf(&[Role::Operate], service.as_ref()))),
+                    _ => return Err(self.lacks("leave", Need::OfRecord(&[Role::Operate], service.as_ref()))),
                 }
                 guarded = ownership.needs_guard().then(|| id.clone());
                 let participant = core.watchable.read(|catalog| catalog.roster().get(&id).cloned());

@@ -62,7 +62,7 @@ impl Registry {
                 }
                 _ if !is_fresh => {}
                 (Some(record), _) if !self.identity().allows(Role::Register, record.service()) => {
-                    return Err(self.lacks("report_check", Need::Service(Role::Register, record.service())));
+                    return Err(self.lacks("report_check", Need::OfRecord(REGISTER, Some(record.service()))));
                 }
                 (_, None) => return Err(Error::NotFound { id: id.to_string() }),
                 (_, Some(_)) => {

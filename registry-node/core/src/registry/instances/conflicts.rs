@@ -52,6 +52,8 @@ impl Registry {
     }
 
     fn explain(&self, spec: &Spec, conflict: Conflict) -> Error {
+        // The caller has not named the service that is on a node.
+        let is_named = !matches!(conflict, Conflict::Node(_));
         let (service, cause, fix) = match conflict {
             Conflict::Node(service) => (service, "another service is on this node", "choose another Node"),
             Conflict::Id(service) => (
@@ -75,7 +77,12 @@ impl Registry {
                 return check_taken(&format!("the check ID {id:?} belongs to {holder}"));
             }
         };
-        let lacks = self.lacks("register", Need::Service(Role::Register, &service));
+        let need = if is_named {
+            Need::Service(Role::Register, &service)
+        } else {
+            Need::OfRecord(REGISTER, Some(&service))
+        };
+        let lacks = self.lacks("register", need);
         Error::PermissionDenied {
             why: format!("cannot register {}, because {cause}; {lacks}, or {fix}", spec.id),
         }

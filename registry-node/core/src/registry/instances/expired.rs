@@ -48,7 +48,7 @@ impl Registry {
             return Ok(());
         };
         let service = ServiceName::new(&expired.service)?;
-        self.require(operation, Need::OneOf(roles, Some(&service)))?;
+        self.require(operation, Need::OfRecord(roles, Some(&service)))?;
         let spec = spec_of(core, expired, order)?;
         if let Some(new) = self.register_expired(core, operation, spec, caller).await? {
             // A retry finds no expired instance, and must still build the same command.

@@ -67,7 +67,7 @@ impl Registry {
         if guard.is_some() && !self.records_identity() {
             // Older members cannot apply a guard, so this node's catalog decides.
             guard = None;
-            self.require(operation, Need::OneOf(roles, core.service_of(id).as_ref()))?;
+            self.require(operation, Need::OfRecord(roles, core.service_of(id).as_ref()))?;
         }
         let guard = match &command {
             Command::Register { spec, .. } => self
@@ -131,7 +131,7 @@ impl Registry {
             }
             (Outcome::Refused(Refusal::Forbidden), Some(Guarded::Instance(id, roles))) => {
                 let holder = self.other_holder(core, &id, roles);
-                return entry.record(Err(self.lacks(operation, Need::OneOf(roles, holder.as_ref()))));
+                return entry.record(Err(self.lacks(operation, Need::OfRecord(roles, holder.as_ref()))));
             }
             (
                 Outcome::Refused(refusal @ (Refusal::Forbidden | Refusal::CheckTaken)),
@@ -141,7 +141,7 @@ impl Registry {
                 let conflict = holder.is_none().then(|| self.conflict(core, &spec)).flatten();
                 let error = conflict.unwrap_or_else(|| match refusal {
                     Refusal::CheckTaken => check_taken("a check ID belongs to another service on this node"),
-                    _ => self.lacks(operation, Need::OneOf(REGISTER, holder.as_ref())),
+                    _ => self.lacks(operation, Need::OfRecord(REGISTER, holder.as_ref())),
                 });
                 return entry.record(Err(error));
             }

@@ -55,7 +55,10 @@ impl Registry {
         let (watchable, grants) = (core.watchable.clone(), self.identity().grants().clone());
         let visible = move |event: &Event| grants.allows(Role::Read, event.service());
         let mut past = core.run_blocking(move || watchable.past(&id, limit, visible)).await?;
-        self.require("history", Need::read(past.record.as_ref().map(|record| record.service())))?;
+        self.require(
+            "history",
+            Need::OfRecord(&[Role::Read], past.record.as_ref().map(|record| record.service())),
+        )?;
         for event in &mut past.events {
             event.previous.take_if(|previous| !self.identity().allows(Role::Read, previous.service()));
         }
@@ -79,7 +82,10 @@ impl Registry {
     ) -> Result<Answer<Option<Arc<Record>>>, Error> {
         let core = self.begin_read("get", None, consistency, min_revision).await?;
         let answer = core.read(|catalog| catalog.get(&id).cloned());
-        self.require("get", Need::read(answer.value.as_ref().map(|record| record.service())))?;
+        self.require(
+            "get",
+            Need::OfRecord(&[Role::Read], answer.value.as_ref().map(|record| record.service())),
+        )?;
         Ok(answer)
     }
 

@@ -136,7 +136,7 @@ impl Registry {
         };
         let own: Result<Vec<bool>, ServiceName> =
             core.watchable.read(|catalog| beats.iter().map(|beat| is_own(catalog, beat)).collect());
-        let own = own.map_err(|service| self.lacks("heartbeat", Need::Service(Role::Register, &service)))?;
+        let own = own.map_err(|service| self.lacks("heartbeat", Need::OfRecord(REGISTER, Some(&service))))?;
         let mut kept = own.iter();
         beats.retain(|_| kept.next() == Some(&true));
         let renewed = if beats.is_empty() { Vec::new() } else { core.keeper.renew(&beats, deadline).await? };
