@@ -211,7 +211,8 @@ impl Context<'_> {
 
     /// Returns the variable that lets nodes beyond loopback serve the cluster's own addresses. A flag overrides it.
     fn open_to(&self) -> Option<(String, String)> {
-        let all = [self.options.host].into_iter().chain(self.options.hosts.iter().map(|host| host.address));
+        let all =
+            [self.options.host.into()].into_iter().chain(self.options.hosts.iter().map(|host| host.address));
         let addresses =
             Vec::from_iter(all.filter(|address| !address.is_loopback()).map(|address| address.to_string()));
         (!addresses.is_empty()).then(|| ("REGISTRY_OPEN_TO".to_owned(), addresses.join(",")))

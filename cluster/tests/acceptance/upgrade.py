@@ -49,6 +49,8 @@ def install_package(host: Machine) -> None:
     before = processes(host), host.run(settings)
     host.run(INSTALL)
     assert (processes(host), host.run(settings)) == before
+    # The changelog's step for a file that 0.1.3 or 0.1.4 has written.
+    host.run("sed -i s/^streamDrainTimeout:/reconnectAfter:/ /etc/flux/balancer.yaml")
     assert old_processes(host)
 
 
@@ -198,8 +200,10 @@ def waits_for_a_missing_node(world: World) -> None:
     third.run("systemctl start flux-registry")
     second.run("echo 'misspelt: 1' >>/etc/flux/registry-node.yaml")
     assert "misspelt" in second.run("registryctl upgrade", (6,))
+    second.run("sed -i /^misspelt/d /etc/flux/registry-node.yaml; echo 'streamDrainTimeout: 10s' >>/etc/flux/balancer.yaml")
+    assert "reconnectAfter" in second.run("registryctl upgrade", (6,))
     assert processes(second) == before
-    second.run("sed -i /^misspelt/d /etc/flux/registry-node.yaml; registryctl upgrade")
+    second.run("sed -i /^streamDrainTimeout/d /etc/flux/balancer.yaml; registryctl upgrade")
 
 
 def warns_with_two_voters(world: World) -> None:

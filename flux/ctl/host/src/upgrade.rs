@@ -3,6 +3,7 @@
 mod balancer;
 mod metrics;
 mod node;
+mod settings;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -79,6 +80,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     };
     // A closed terminal must not leave a service paused.
     let _hangups = signal(SignalKind::hangup());
+    settings::check(layout, &record).await?;
     start::reload_units().await?;
     Box::pin(upkeep::convert(session, layout, &mut changes, &record)).await?;
 
@@ -126,7 +128,7 @@ async fn upgrade_units(
         Box::pin(restarts.finish_interrupted(session, name)).await?;
     }
     if turns.host.has(NODE) {
-        units.push((node::UNIT.to_owned(), Box::pin(node::upgrade(session, restarts.layout, turns)).await?));
+        units.push((node::UNIT.to_owned(), Box::pin(node::upgrade(session, turns)).await?));
         require_running(&units)?;
     }
     if turns.host.has_balancer() {

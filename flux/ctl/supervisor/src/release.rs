@@ -243,7 +243,7 @@ impl Release {
     }
 
     /// Returns what a program without an image gets on top of the supervisor's environment. The last value of a name counts.
-    pub fn program_variables<'a>(&self, own: &'a Variables) -> Vec<(&'a str, OsString)> {
+    pub fn program_variables<'a>(&'a self, own: &'a Variables) -> Vec<(&'a str, OsString)> {
         let launch = &self.launch;
         // systemd gives a dynamic user no home, or `/`.
         let lacks_home = launch.variable("HOME").is_none_or(|home| home == OsStr::new("/"));

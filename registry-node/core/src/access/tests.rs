@@ -17,7 +17,8 @@ fn open(root: &[u8], rules: &[&str]) -> Result<Access, ConfigError> {
     let file = tempfile::NamedTempFile::new().expect("a temporary file");
     fs::write(&file, root).expect("writable");
     let anonymous = rules.iter().map(|rule| rule.parse().expect("a valid rule")).collect();
-    let config = AccessConfig { root_token_file: Some(file.path().into()), anonymous, audit_log: None };
+    let config =
+        AccessConfig { root_token_file: Some(file.path().into()), anonymous, ..AccessConfig::default() };
     Access::open(&config, Arc::default())
 }
 

@@ -11,7 +11,7 @@ use std::{
     },
 };
 
-use registry_catalog::{AUTH_LEVEL, Catalog, TokenHash};
+use registry_catalog::{AUTH_LEVEL, Catalog, Role, TokenHash};
 use serde_json::{Value, json};
 
 use super::{Core, Error, Header, ReadApi};

@@ -10,7 +10,7 @@ use crate::servers::turn::{Obstacle, wait};
 use crate::system::{failpoint, journal, units};
 
 pub(super) const UNIT: &str = "flux-balancer.service";
-const PROGRAM: &str = "balancer";
+pub(super) const PROGRAM: &str = "balancer";
 
 /// Twice the default of the balancer's `upgradeTimeout`.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
@@ -36,7 +36,7 @@ pub(super) async fn upgrade(session: &Session<'_>, limit: Duration) -> Result<St
     match wait(session, limit.min(START_TIMEOUT), has_taken_over).await {
         Err(CliError::TimedOut { what, .. }) => {
             journal::show(session, UNIT, since).await;
-            let hint = "see `balancer check /etc/flux/balancer.yaml`, and repeat the command".to_owned();
+            let hint = "correct what its log names, and repeat the command".to_owned();
             Err(CliError::TimedOut { what, hint })
         }
         result => result,

@@ -3,33 +3,25 @@
 use std::time::Duration;
 
 use flux_client::{Member, Role};
-use flux_input::command;
-use flux_session::host::layout::{Layout, NODE_CONFIG};
 use flux_session::{CliError, Session};
 use futures_util::future::join_all;
-use tokio::process::Command;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep};
 
 use crate::servers::running::{self, State};
 use crate::servers::turn::{Obstacle, POLL_INTERVAL, Turns, wait};
 use crate::system::failpoint;
 
 pub(super) const UNIT: &str = "flux-registry.service";
-const PROGRAM: &str = "registry-node";
+pub(super) const PROGRAM: &str = "registry-node";
 
 /// How long a node may take to respond, and to apply a write, and still count as caught up.
 const LAG_MAX: Duration = Duration::from_secs(3);
-const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) async fn state(session: &Session<'_>, limit: Duration) -> Result<State, CliError> {
     running::state(session, UNIT, PROGRAM, limit).await
 }
 
-pub(super) async fn upgrade(
-    session: &Session<'_>,
-    layout: &Layout,
-    turns: &Turns<'_>,
-) -> Result<State, CliError> {
+pub(super) async fn upgrade(session: &Session<'_>, turns: &Turns<'_>) -> Result<State, CliError> {
     let (id, limit) = (turns.host.node_id, turns.limit);
     let state = state(session, limit).await?;
     let is_back = async || caught_up(session, |node| node.id == id).await;
@@ -40,7 +32,6 @@ pub(super) async fn upgrade(
     if state != State::Outdated {
         return Ok(state);
     }
-    check_settings(layout).await?;
     let others = async || caught_up(session, |node| node.id != id && node.role != Role::Learner).await;
     let restart = async |members: Vec<Member>| -> Result<State, CliError> {
         let voters: Vec<u64> = members.iter().filter(|it| it.role != Role::Learner).map(|it| it.id).collect();
@@ -56,21 +47,6 @@ pub(super) async fn upgrade(
         Ok(State::Restarted)
     };
     turns.take(session, "node", others, restart).await
-}
-
-/// Fails if the new program would not start with the node's file.
-async fn check_settings(layout: &Layout) -> Result<(), CliError> {
-    let (file, mut command) = (layout.shown(NODE_CONFIG), Command::new(format!("/usr/bin/{PROGRAM}")));
-    command.arg("check").arg(&file).env_clear().current_dir("/").kill_on_drop(true);
-    let why = match timeout(CHECK_TIMEOUT, command.output()).await.unwrap_or_else(|late| Err(late.into())) {
-        Ok(output) if output.status.success() => return Ok(()),
-        Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-        Err(error) => error.to_string(),
-    };
-    Err(CliError::Refused {
-        what: format!("`{check}` fails: {why}", check = command!("{} check {}", PROGRAM, file)),
-        hint: "correct the file, and repeat the command; nothing was restarted".to_owned(),
-    })
 }
 
 /// Returns all members if the chosen ones are ready, and have every change of the catalog that preceded the call.

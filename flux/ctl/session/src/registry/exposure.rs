@@ -50,14 +50,16 @@ impl Plan<'_> {
             None => !is_loopback_listener(&info.name),
         };
         let kept = listed.iter().filter(|info| !was_internal && is_open(&info.definition)).filter(stays);
-        let names = Vec::from_iter(given.map(StoredRoute::name).chain(kept.map(|info| info.name.as_str())));
+        let names = Vec::from_iter(
+            given.map(|route| route.name().to_owned()).chain(kept.map(|info| info.name.clone())),
+        );
         if names.is_empty() {
             return Ok(());
         }
         Err(CliError::Refused {
             what: format!(
                 "{service} is to be internal, but the public would reach it by these routes: {}",
-                some_of(names.into_iter())
+                some_of(names.iter())
             ),
             hint:
                 "callers with --uses need no route; remove it, give it a --policy, or make this change with \

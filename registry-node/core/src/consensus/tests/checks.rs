@@ -81,7 +81,7 @@ impl Cluster {
         let (token, audit) = (dir.path().join("root.token"), dir.path().join("audit.log"));
         fs::write(&token, ROOT_TOKEN).expect("writable");
         let config =
-            AccessConfig { root_token_file: Some(token), audit_log: Some(audit), anonymous: Vec::new() };
+            AccessConfig { root_token_file: Some(token), audit_log: Some(audit), ..AccessConfig::default() };
         let access = Access::open(&config, Arc::new(Metrics::new())).expect("valid settings");
         (Gate::start(self.registry(node).clone(), access.clone()), access)
     }
