@@ -17,7 +17,7 @@ suites_of_path() {
         docs/reference/dns.md | docs/reference/routes.md) echo clients ;;
         docs/guides/state.md | docs/guides/from-compose.md) echo systemd ;;
         README.md | docs/guides/run-*.md | docs/reference/manual-operation.md) echo system ;;
-        docs/* | */README.md | LICENSE) ;;
+        docs/* | */README.md | CHANGELOG.md | LICENSE) ;;
         # The linters, the quick tests and the release suite cover these.
         balancer/fuzz/* | registry-node/fuzz/* | proto/tests/* | .github/* | .ci/release | cluster/tests/starved/*) ;;
         cluster/tests/acceptance/upgrade.py | cluster/tests/acceptance/released-package.sh | cluster/tests/external/dashboard/*) ;;
