@@ -138,7 +138,7 @@ class Cluster:
 
     def upgrade_of_a_copy_that_a_port_selects(self) -> None:
         """Each host's copy has its own tag. Only the first host's copy has requests that the other cannot take."""
-        self.first.run("registryctl service set tagged --internal --tcp-port 6432 --tcp-tag host-1 --wait")
+        self.first.run("registryctl service set tagged --internal --allow-public --tcp-port 6432 --tcp-tag host-1 --wait")
         for host in self.hosts:
             install_package_again(host)
             output = host.run(f"{UPGRADE} 2>&1")

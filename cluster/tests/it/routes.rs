@@ -183,7 +183,7 @@ fn protection_is_not_confirmed_while_a_balancer_is_lost() {
     with_cluster(options, async |cluster| {
         cluster.pause("lb-2").await.expect("the balancer runs");
         expect(cluster, "service set hello --route shop.test --wait", 0, "did not wait for lb-2").await;
-        for flags in ["--route shop.test --policy office", "--internal"] {
+        for flags in ["--route shop.test --policy office", "--internal --allow-public"] {
             expect(cluster, &format!("service set hello {flags} --wait"), 4, "let everyone in: lb-2").await;
         }
         cluster.resume("lb-2").await.expect("the balancer is paused");
@@ -248,7 +248,7 @@ fn rollback_of_the_registry_publishes_nothing_that_was_private() {
         assert_eq!(both().await, [200; 4]);
         copy_node_data(cluster).await;
         set("--route shop.test --policy office").await;
-        set("--internal").await;
+        set("--internal --allow-public").await;
         assert_eq!(both().await, [403, 403, 503, 503]);
 
         cluster.stop("lb-2").await.expect("the balancer stops");
@@ -269,7 +269,7 @@ fn rollback_of_the_registry_publishes_nothing_that_was_private() {
         assert_eq!(both().await, [403, 403, 503, 503]);
 
         set("--route shop.test --route other.test").await;
-        set("--internal").await;
+        set("--internal --allow-public").await;
         set("--internal=false").await;
         assert_eq!(both().await, [200; 4]);
     });

@@ -6,7 +6,6 @@
 
 mod config;
 mod identity;
-mod networks;
 #[cfg(test)]
 mod tests;
 
@@ -25,9 +24,8 @@ pub(crate) use self::identity::{CHANGE_STATUS, REGISTER};
 pub use self::{
     config::{AccessConfig, AnonymousRule, ConfigError, parse_new_grants},
     identity::{Identity, Need},
-    networks::{OpenNetworks, parse_network},
 };
-use crate::{audit::AuditLog, metrics::Metrics, ordered_watch};
+use crate::{audit::AuditLog, config::OpenNetworks, metrics::Metrics, ordered_watch};
 
 /// A node's access settings and its audit log. Cheap to clone.
 #[derive(Clone)]

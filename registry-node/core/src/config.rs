@@ -1,5 +1,6 @@
 //! A node's validated configuration. `registry-node` builds it from its file, environment variables and flags.
 
+mod networks;
 mod tls;
 
 use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
@@ -7,8 +8,8 @@ use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time
 use registry_catalog::{FEATURE_LEVEL, SpecLimits, keys::STORE_BYTES_DEFAULT};
 use registry_storage::StoreKind;
 
+pub use self::networks::{OpenNetworks, parse_network};
 pub use self::tls::{Tls, TlsConfigs, TlsFiles, TlsMode};
-use crate::access::OpenNetworks;
 
 /// The maximum number of cluster members, including learners. A membership log entry can hold twice as many, because
 /// concurrent calls may each pass the check. The limit applies only to additions: a larger cluster keeps its members.

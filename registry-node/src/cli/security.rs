@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use flux_tls::KeyFiles;
 use ipnet::IpNet;
 use registry_core::{
-    access::{AccessConfig, AnonymousRule, OpenNetworks, parse_network},
-    config::{TlsFiles, TlsMode},
+    access::{AccessConfig, AnonymousRule},
+    config::{OpenNetworks, TlsFiles, TlsMode, parse_network},
 };
 
 use super::{Error, values::Value};

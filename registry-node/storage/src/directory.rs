@@ -16,13 +16,14 @@ use super::{
     disk::{Backend, in_use, inject_io_error, make_private},
     journal::Damage,
     manifest::Manifest,
-    space::BALLAST,
 };
 
 /// The name of the database's directory.
 pub const DATABASE: &str = "sled";
 /// The file name of the manifest.
 pub const MANIFEST_FILE: &str = "sidecar";
+/// The ballast's name in the node's directory.
+pub const BALLAST: &str = "ballast";
 const LOCK_FILE: &str = "lock";
 
 /// A node's directory: `sled/`, the manifest `sidecar`, `sled.damaged-N/`, and a `lock` that a running node holds.

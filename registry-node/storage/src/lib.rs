@@ -56,7 +56,7 @@ pub use self::{
     journal::Damage,
     kind::StoreKind,
     recovery::Verifier,
-    space::{BALLAST, Full, Space},
+    space::{Full, Space},
 };
 
 /// The highest directory format that this binary reads. Format 1 has no manifest and unnumbered votes, and format 2

@@ -20,6 +20,7 @@ use nix::{
 };
 use tracing::{error, info, warn};
 
+use super::directory::{BALLAST, create_dir};
 use crate::SLED_SPACE_FACTOR;
 
 /// The minimum interval between `statvfs` calls. A node writes a few megabytes in this time, far less than the
@@ -27,8 +28,6 @@ use crate::SLED_SPACE_FACTOR;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The free space that even a new leader's entries leave. sled grows its file by 512 KiB at a time.
 const ELECTION_FREE_MIN: u64 = 2 << 20;
-/// The ballast's name in the node's directory.
-pub const BALLAST: &str = "ballast";
 
 /// The disk has too little free space. Nothing was written.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -74,7 +73,7 @@ impl Space {
     /// Monitors `dir`, creating it if necessary. Proposals are rejected below `free_min` free bytes, and 0 disables the
     /// check. If fewer than `ballast` bytes are free, the ballast file is deleted so that the store can be opened.
     pub fn of(dir: &Path, free_min: u64, ballast: u64) -> io::Result<Self> {
-        super::directory::create_dir(dir)?;
+        create_dir(dir)?;
         let free = free_bytes(dir)?;
         if free < ballast && fs::exists(dir.join(BALLAST))? {
             warn!(dir = %dir.display(), free_mib = free >> 20, "the disk is full: deleted the ballast file");

@@ -55,7 +55,9 @@ fn primary_is_not_replaced_by_its_replica() {
             [&["--tag", "primary", "--stop-first"], &["--tag", "replica", "--stop-first"]];
         let (first, _others) = site("primary", flags).await;
         first
-            .ctl(&format!("service set web --internal --tcp-port {TCP_PORT} --tcp-tag primary --wait"))
+            .ctl(&format!(
+                "service set web --internal --allow-public --tcp-port {TCP_PORT} --tcp-tag primary --wait"
+            ))
             .await
             .ok();
         eventually("the port is served", TIMEOUT, async || port_responds(&first).await).await;

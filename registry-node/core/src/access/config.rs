@@ -14,7 +14,7 @@ use ipnet::IpNet;
 use registry_catalog::{GRANTS_MAX, Grant, Grants, Invalid, TokenHash};
 use tracing::warn;
 
-use super::networks::{OpenNetworks, parse_network};
+use crate::config::{OpenNetworks, parse_network};
 
 /// Maximum length of a root token.
 const TOKEN_BYTES_MAX: usize = 4_096;
