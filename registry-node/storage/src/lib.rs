@@ -48,7 +48,7 @@ use self::writer::Job;
 pub use self::{
     database::Database,
     defragment::SLED_SPACE_FACTOR,
-    directory::Directory,
+    directory::{BALLAST, Directory},
     disk::{Backend, Disk, Tree},
     frame::ENTRY_BYTES_MAX,
     fsync_latency::{FsyncLatency, FsyncObserver, NoMetrics},

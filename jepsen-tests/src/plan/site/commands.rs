@@ -94,7 +94,9 @@ pub(crate) fn publish(layout: &Layout, action: Action) -> Invocation {
 
 /// The command that makes `pay` internal.
 pub(crate) fn make_internal(layout: &Layout) -> Invocation {
-    let command = Invocation::set(Service::Pay, Setting::Internal(true), "service set").with("--internal");
+    let command = Invocation::set(Service::Pay, Setting::Internal(true), "service set");
+    // Its guarded route may be public at that moment.
+    let command = command.with("--internal").with("--allow-public");
     if !layout.uses_tcp_port() {
         return command;
     }
