@@ -14,6 +14,7 @@ use std::sync::{Arc, OnceLock};
 use crate::adaptive::{Baseline, Vitals};
 
 mod address;
+mod clock;
 mod connections;
 mod deploy;
 mod endpoint;
@@ -30,9 +31,10 @@ mod tls;
 mod zones;
 
 pub use address::{Address, AddressError};
+pub use clock::clock_micros;
 pub use connections::{BusyConnection, ConnectionUse, DrainTimes, HeldDrain};
 pub use deploy::{Deploy, DeployPhase, PIN_COOKIE_PREFIX, RequestTraits, Side};
-pub use endpoint::{Endpoint, InFlight, clock_micros};
+pub use endpoint::{Endpoint, InFlight};
 pub use flux_routes::hashing::{hash, mix};
 pub use health::HealthStatus;
 pub use host::{Host, Resolution};

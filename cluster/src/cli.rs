@@ -320,7 +320,7 @@ async fn degrade(cluster: &Cluster, name: &str, fault: Fault) -> Result<()> {
         bail!("{name} is not a sample backend; name one such as backend-1, or use `pause` or `kill`");
     };
     let (fault, effect) = fault.describe();
-    match http::post(&format!("{metrics}/degrade/{fault}"), load::CALL_TIMEOUT).await {
+    match http::post(&format!("{metrics}/degrade/{fault}"), site::CALL_TIMEOUT).await {
         Ok(response) if response.is_ok() => print_line(&format!("{name} {effect}")),
         Ok(response) => {
             bail!("{name} responded with {}, as older releases do; restart the cluster", response.status)

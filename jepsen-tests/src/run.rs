@@ -353,9 +353,10 @@ fn choose_log_stores(seed: u64, specs: &mut [ProcessSpec]) {
 }
 
 /// Places the nodes on the first hosts of `network`, or on free local ports if there is no network.
-fn settle(options: Options, network: Option<&Network>) -> Options {
+fn settle(mut options: Options, network: Option<&Network>) -> Options {
     let Some(network) = network else { return Options { ports: Ports::Free, ..options } };
     let hosts = (1..=options.nodes).map(|node| network.host(node)).collect();
+    options.node_args.extend(["--open-to".to_owned(), net::range()]);
     // All ports are free on a dedicated host.
     Options { ports: Ports::Default, hosts, ..options }
 }

@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use super::endpoint::clock_ms;
+use super::clock::clock_ms;
 
 /// The last part of a drain, in which a busy connection closes as soon as the server has sent last.
 const CLOSING_TIME: Duration = Duration::from_secs(5);

@@ -12,6 +12,7 @@ use flux_records::deadline::DrainDeadline;
 use tokio::sync::mpsc;
 
 use super::address::Address;
+use super::clock::{EPOCH, clock_ms};
 use super::connections::{ConnectionUse, HeldDrain};
 use super::host::Host;
 use super::latency::Latency;
@@ -20,7 +21,7 @@ use super::pending_queue::PendingQueue;
 use super::protocol::Protocol;
 use super::tls::TlsTarget;
 use super::{hash, mix};
-use crate::adaptive::{Micros, Vitals};
+use crate::adaptive::Vitals;
 
 /// The number of an endpoint's requests in each second that a deploy's versions are compared on.
 const SAMPLE_MAX: u32 = 10;
@@ -430,19 +431,6 @@ impl Endpoint {
         self.load.served.fetch_add(1, Ordering::Relaxed);
         Some(in_flight)
     }
-}
-
-/// The common time base of all latencies, so that endpoints can be compared. Set before the first endpoint is created.
-static EPOCH: LazyLock<Instant> = LazyLock::new(Instant::now);
-
-/// Returns the milliseconds since `EPOCH`. Wraps after 49 days, which [`Latency`] tolerates.
-pub(super) fn clock_ms(now: Instant) -> u32 {
-    now.saturating_duration_since(*EPOCH).as_millis() as u32
-}
-
-/// Returns `now` on the clock of the endpoints' vitals.
-pub fn clock_micros(now: Instant) -> Micros {
-    now.saturating_duration_since(*EPOCH).as_micros() as Micros + 1
 }
 
 impl fmt::Debug for Endpoint {

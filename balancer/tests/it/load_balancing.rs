@@ -278,7 +278,8 @@ async fn gateway_errors_eject_only_when_enabled() {
         ("", grpc, false),
     ];
     for (settings, answer, ejects) in cases {
-        let (_registry, _good, _bad, lb) = half_failing(settings, answer).await;
+        let (_registry, _good, _bad, lb) =
+            half_failing(&format!("strategy: round_robin\n{settings}"), answer).await;
         for _ in 0..40 {
             get(&lb, "/", &[]).await;
         }

@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, interval, sleep},
 };
 
-use super::site::Site;
+use super::site::{CALL_TIMEOUT, Site};
 use crate::{
     Cluster, Kind, http,
     load::{Failure, open_loop},
@@ -46,8 +46,6 @@ fn seconds(text: &str) -> Result<u64, String> {
     }
 }
 
-/// Timeout of one request or write.
-pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum number of requests, and of writes, in flight. Further calls count as failed.
 const IN_FLIGHT_MAX: usize = 1_000;
 /// Interval between reads of the sample service's routes.

@@ -1,12 +1,14 @@
 //! Finds out how a request reaches the sample service. Once that has a stored route, the balancers' default pool omits it.
 
-use std::io;
+use std::{io, time::Duration};
 
 use flux::Client;
 use hyper::{Method, Uri};
 
-use super::load::CALL_TIMEOUT;
 use crate::http;
+
+/// Timeout of one request or write.
+pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The host name and the path prefix of the sample service.
 #[derive(Clone, Debug, Default)]

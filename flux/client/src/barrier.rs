@@ -16,7 +16,7 @@ use self::budget_wait::BudgetWait;
 use self::in_use::InUseSince;
 pub use self::report::{BarrierOutcome, BarrierReport, Budget, Unconfirmed};
 use crate::failover::{Dispatcher, final_error};
-use crate::tables::notices;
+use crate::reported::notices;
 use crate::transport::call::Call;
 use crate::{Code, Error};
 

@@ -33,6 +33,7 @@ mod pipeline;
 mod positions;
 mod protocol;
 mod registration;
+mod reported;
 mod response;
 mod routes;
 mod serve;

@@ -14,6 +14,7 @@ use proto::registry::v1 as wire;
 pub use self::barrier::{TableBarrier, TableOutcome};
 use self::watch::Reader;
 pub use self::watch::TableWatch;
+pub use crate::reported::notices;
 use crate::{Client, Error};
 
 /// A value and the revision that set it.
@@ -129,14 +130,6 @@ pub struct Problem {
 pub fn notice_as_problem(notice: &Notice<'_>) -> (String, Problem) {
     let encoded = notice.encode();
     (encoded.key, Problem { kind: ProblemKind::Notice, reason: encoded.text })
-}
-
-/// Iterates over the notices among the problems of a [report](Client::reports_on).
-pub fn notices(report: &wire::ParticipantReport) -> impl Iterator<Item = Notice<'_>> {
-    report
-        .problems
-        .iter()
-        .filter_map(|problem| Notice::decode(problem.table.parse().ok()?, &problem.key, &problem.reason))
 }
 
 #[doc(hidden)]

@@ -112,6 +112,12 @@ pub(super) fn address(host: Host) -> Ipv4Addr {
     Ipv4Addr::new(a, b, c, u8::try_from(host + 1).expect("a run has fewer than 255 hosts"))
 }
 
+/// Returns the CIDR range that has the nodes and the clients.
+pub(super) fn range() -> String {
+    let [a, b, c] = NETWORK;
+    format!("{a}.{b}.{c}.0/24")
+}
+
 /// Returns the host with this address in a network of `hosts` hosts.
 fn host_of(address: [u8; 4], hosts: usize) -> Option<Host> {
     let [network @ .., last] = address;

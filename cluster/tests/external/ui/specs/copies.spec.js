@@ -19,7 +19,7 @@ test.afterEach(async () => {
 
 /** Runs a worker of `jobs`, of which only v1 works. */
 function startWorker(host) {
-  const command = "registryctl run jobs --follow --version v1 --port none --ready-after 1s --restart always --host".split(" ");
+  const command = "registryctl run jobs --follow --version v1 --port none --ready-after 1s --restart always --capture --host".split(" ");
   const script = '[ {version} = v1 ] && exec sleep 300; printf "Traceback:\\n  %s\\nKeyError: %s\\n" "$TEXT" "$SECRET_KEY"; exit 3';
   const env = { PATH: process.env.PATH, REGISTRY_ENDPOINTS: cluster.nodes[0].url, STATE_DIRECTORY: join(cluster.dir, host), TEXT: HOSTILE, SECRET_KEY: "sesame" };
   supervisors.push(spawn(process.env.CLUSTER, [...command, host, "--", "sh", "-c", script], { env, stdio: "ignore" }));

@@ -12,7 +12,7 @@ use crate::support::{TIMEOUT, eventually, with_cluster};
 #[test]
 fn command_runs_once_for_the_first_start_and_for_each_deploy() {
     with_cluster(one_node("follow_migrate"), async |cluster| {
-        let mut site = Site::start(cluster, 0, "--version good1 --before-deploy").await;
+        let mut site = Site::start(cluster, 0, "--version good1 --capture --before-deploy").await;
         site.flags.push(
             r#"echo {version} >>"$MARKS/ran"; echo no such table; [ $FLUX_VERSION != good3 ]"#.to_owned(),
         );
@@ -46,7 +46,7 @@ fn program_with_a_lock_is_replaced_in_every_way_without_a_failed_request() {
 #[test]
 fn hung_command_is_named_by_doctor_and_stopped_by_a_rollback() {
     with_cluster(one_node("follow_abort"), async |cluster| {
-        let mut site = Site::start(cluster, 0, "--version good1 --before-deploy").await;
+        let mut site = Site::start(cluster, 0, "--version good1 --capture --before-deploy").await;
         site.flags
             .push("[ $FLUX_VERSION = good1 ] || { echo waiting for a lock >&2; sleep 600; }".to_owned());
         site.hosts.push(site.spawn(0));

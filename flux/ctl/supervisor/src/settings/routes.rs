@@ -39,12 +39,11 @@ pub(crate) async fn add_missing<'a>(
         match session.stop.run_until_cancelled(add(session, &launch, &routes)).await {
             None => {}
             Some(Ok(())) => require_options(session, service, &routes).await?,
+            // The registration reports what is wrong with the registry.
+            Some(Err(CliError::Call { .. })) if routes.is_empty() => {}
             Some(Err(CliError::Call { error, .. })) if error.is_retryable() => {
-                is_missing = !routes.is_empty();
-                if is_missing {
-                    session
-                        .log(&format!("warning: cannot add the routes yet, and will keep trying: {error}"));
-                }
+                session.log(&format!("warning: cannot add the routes yet, and will keep trying: {error}"));
+                is_missing = true;
             }
             Some(Err(CliError::Call { error, .. })) => {
                 return Err(refused(service, error, "`registryctl service set --share-host`"));
