@@ -23,7 +23,7 @@ const CREDENTIALS: &str =
 /// The keys that keep old clients working meanwhile.
 const ALLOW: &str = "tlsMode: allow\n";
 const PREFER: &str = "tlsMode: prefer\n";
-const ANONYMOUS: &str = "anonymous: {0.0.0.0/0: [admin], \"::/0\": [admin]}\n";
+const ANONYMOUS: &str = "anonymous: {10.0.0.0/24: [admin], 127.0.0.0/8: [admin]}\n";
 
 /// The timeouts allow for an unoptimised build on a busy machine, so that leadership moves only at restarts.
 const NODE_ARGS: [&str; 2] = ["--election-min-ms=1000", "--election-max-ms=2000"];

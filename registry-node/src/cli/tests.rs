@@ -15,6 +15,7 @@ fn default_flags_are_stable() {
             rest: 127.0.0.1:8081,
             grpc: 127.0.0.1:9091,
             peer: 127.0.0.1:7091,
+            peer_open_to: None,
             advertise: Advertise {
                 rest: "http://127.0.0.1:8081",
                 grpc: "http://127.0.0.1:9091",
