@@ -28,8 +28,7 @@ impl StateDir {
         }
         let mut names = Vec::from_iter(addresses.iter().map(ToString::to_string).chain(registry.to_vec()));
         names.sort();
-        let digest = Sha256::digest(names.join(" "));
-        let digest: String = digest[..8].iter().map(|byte| format!("{byte:02x}")).collect();
+        let digest = hex::encode(&Sha256::digest(names.join(" "))[..8]);
         let variable = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
         // A missing home, such as /nonexistent, must not be created.
         let in_home = || Some(variable("HOME").filter(|home| home.is_dir())?.join(".local/state"));

@@ -39,7 +39,7 @@ const NFT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The netlink group `NFNLGRP_NFTABLES`, as a mask.
 const CHANGES_GROUP: u32 = 1 << 6;
 
-/// Which ports are closed, and to whom they stay open.
+/// The closed ports, and the addresses that may still connect to them.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Rules {
     pub ports: BTreeSet<u16>,

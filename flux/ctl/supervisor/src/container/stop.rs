@@ -91,11 +91,11 @@ pub(super) async fn stop(
         && kill(first.pid, signal).is_ok()
     {
         tokio::select! {
-                    () = first.exit() => {}
-                    _ = Box::pin(end_of_grace()) => {
-         let _ = kill(first.pid, Signal::SIGKILL); // it may have just exited
+            () = first.exit() => {}
+            _ = Box::pin(end_of_grace()) => {
+                let _ = kill(first.pid, Signal::SIGKILL); // it may have just exited
+            }
         }
-                }
     }
     result.map(|_| killed_after.or((began.elapsed() >= grace.longest()).then_some(grace.longest())))
 }
