@@ -43,13 +43,13 @@ export const test = base.extend({
   },
 
   /**
-   * Starts an HTTP server and registers it for the length of the test. The result's `health` is the status of its
-   * health check. The server keeps the responses to `/hold` open, in `held`.
+   * Starts an HTTP server and registers it for the length of the test. `health`, in the fields and in the result, is the
+   * status of its health check. The server keeps the responses to `/hold` open, in `held`.
    */
   register: async ({ cluster }, use) => {
     const started = [];
-    await use(async (id, fields) => {
-      const instance = { id, path: `/v1/instances/${encodeURIComponent(id)}`, health: 200, held: [] };
+    await use(async (id, { health = 200, ...fields }) => {
+      const instance = { id, path: `/v1/instances/${encodeURIComponent(id)}`, health, held: [] };
       const server = createServer((request, response) => {
         if (request.url === "/hold") instance.held.push(response);
         else response.writeHead(instance.health).end();

@@ -27,8 +27,7 @@ test("services and instances update live, and show why a balancer sends no traff
   await expect(row(page, "hello")).toContainText("in rotation");
   await register("shop-1", { service: "shop", version: "v1", zone: "north" });
   await register("shop-2", { service: "shop", version: "v1", status: "MAINTENANCE" });
-  const sick = await register("hello-sick", { service: "hello", version: "v2", tags: ["canary"], by: "deploy 42" });
-  sick.health = 503;
+  const sick = await register("hello-sick", { service: "hello", version: "v2", tags: ["canary"], by: "deploy 42", health: 503 });
   await expect(row(page, "shop")).toContainText("1 up, 1 maintenance");
   await expect(row(page, "shop")).toContainText("v1 ×2");
   await expect(row(page, "hello")).toContainText(/1 not ready.*lb-\d: .*503/);
