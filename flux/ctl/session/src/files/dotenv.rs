@@ -20,6 +20,9 @@ pub const LISTEN_IP_VARIABLE: &str = "FLUX_LISTEN_IP";
 pub const COPY_VARIABLES: [&str; 5] =
     ["PORT", LISTEN_VARIABLE, LISTEN_IP_VARIABLE, SERVICE_VARIABLE, ENDPOINTS_VARIABLE];
 
+/// The ends of the names that `--uses` can set for a service.
+pub const USED_ENDINGS: [&str; 5] = ["URL", "ADDR", "AUTHORITY", "HOST", "PORT"];
+
 /// The limit for all names and values together. By default, Linux allows 2 MiB for a program's arguments and environment.
 pub const TOTAL_BYTES_MAX: usize = 1 << 20;
 
@@ -50,7 +53,8 @@ pub struct Variable {
 pub enum Reference<'a> {
     /// `${NAME}`.
     Braced(&'a str),
-    /// `$NAME`, with a name that an earlier line defines. Some readers expand it, but it may be a part of a password.
+    /// `$NAME`, with a name that this line or an earlier one defines, or that flux may set. Some readers expand it, but it
+    /// may be a part of a password.
     Bare(&'a str),
     /// Any other `${`, such as `${NAME:-default}` or `$${NAME}`.
     Unsupported,
@@ -217,6 +221,7 @@ fn take_variable(
     if !is_name(name) {
         return Err("has an invalid name; use letters, digits and `_`, and do not start with a digit");
     }
+    let is_defined = &|other: &str| other == name || is_defined(other) || may_be_set_by_flux(other);
     let written = start[left.len() + 1..].trim_start_matches(is_blank);
     let mut variable = Variable { name: name.to_owned(), ..Variable::default() };
     let comment = match written.chars().next() {
@@ -243,6 +248,11 @@ fn take_variable(
     }
     variable.comment = comment.trim_start_matches('#').trim().to_owned();
     Ok(Some(variable))
+}
+
+fn may_be_set_by_flux(name: &str) -> bool {
+    COPY_VARIABLES.contains(&name)
+        || name.rsplit_once('_').is_some_and(|(_, ending)| is_name(name) && USED_ENDINGS.contains(&ending))
 }
 
 /// Reads a value without quotes. Its only escape is `\${`.

@@ -6,14 +6,13 @@ use std::path::PathBuf;
 
 use flux_input::file::{is_dash, is_stream};
 use flux_session::CliError;
-use flux_session::files::dotenv::{self, ByName, COPY_VARIABLES, Reference, TOTAL_BYTES_MAX, Variable};
+use flux_session::files::dotenv::{
+    self, ByName, COPY_VARIABLES, Reference, TOTAL_BYTES_MAX, USED_ENDINGS, Variable,
+};
 use futures_util::future::LocalBoxFuture;
 
 use crate::settings::flags::{Run, variable_prefix};
 use crate::settings::launch::{Launch, VERSION_VARIABLE, with_version};
-
-/// The ends of the names that `--uses` can set for a service.
-const USED_ENDINGS: [&str; 5] = ["URL", "ADDR", "AUTHORITY", "HOST", "PORT"];
 
 /// The unexpanded references of the stored values that have any, by name.
 pub(crate) type References = BTreeMap<String, Vec<Range<usize>>>;
