@@ -5,24 +5,12 @@
 
 use std::net::IpAddr;
 use std::str::FromStr;
-use std::sync::LazyLock;
 
 use ipnet::{IpNet, Ipv4Net};
 use serde::{Deserialize, Deserializer};
 
 #[cfg(test)]
 mod tests;
-
-/// The loopback, private, shared, link-local and unique local ranges, which the internet does not route.
-pub static PRIVATE: LazyLock<Vec<AddressRange>> = LazyLock::new(|| {
-    let ranges = "127.0.0.0/8 10.0.0.0/8 172.16.0.0/12 192.168.0.0/16 100.64.0.0/10 169.254.0.0/16 ::1 fc00::/7 fe80::/10";
-    ranges.split(' ').map(|range| range.parse().expect("the ranges are valid")).collect()
-});
-
-/// Whether `address` is in one of the [`PRIVATE`] ranges.
-pub fn is_private(address: IpAddr) -> bool {
-    PRIVATE.iter().any(|range| range.contains(address))
-}
 
 /// One address, or a range such as `10.0.0.0/8`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,6 @@ use http::header::{AUTHORIZATION, HeaderMap, WWW_AUTHENTICATE};
 
 use super::problem::Problem;
 use super::state::Admin;
-use crate::cidr;
 
 /// The detail of the problem for a request without a token.
 pub const MISSING: &str =
@@ -29,7 +28,7 @@ impl Peer {
     pub fn of(peer: IpAddr, local: Option<IpAddr>) -> Peer {
         if peer.to_canonical().is_loopback() || local == Some(peer) {
             Peer::ThisMachine
-        } else if cidr::is_private(peer) {
+        } else if flux_input::network::is_private(peer) {
             Peer::PrivateNetwork
         } else {
             Peer::Internet

@@ -3,12 +3,13 @@
 use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
+use flux_input::network;
 use serde::Deserialize;
 
 use super::error::Error;
 use super::paths;
 use super::tcp::{self, TcpFile};
-use crate::cidr::{self, AddressRange};
+use crate::cidr::AddressRange;
 use crate::route::tcp::{TcpTarget, TcpTargets};
 
 /// An address that accepts client connections.
@@ -55,7 +56,7 @@ impl Listener {
     /// Returns an internal listener, unless the public could reach it.
     pub(super) fn internal(address: SocketAddr, allow: Option<Vec<AddressRange>>) -> Result<Listener, Error> {
         let why = match &allow {
-            None if !cidr::is_private(address.ip()) => {
+            None if !network::is_private(address.ip()) => {
                 "an internal listener on a public address needs allow; list its callers there, or use 127.0.0.1"
             }
             Some(ranges) if ranges.is_empty() => "allow is empty; list the callers' addresses",
@@ -66,7 +67,9 @@ impl Listener {
                 // A cloud may map a public address to a private one, so the default does not admit every peer.
                 let peers = match allow {
                     None if address.ip().to_canonical().is_loopback() => TrustedPeers::All,
-                    allow => TrustedPeers::Only(allow.unwrap_or_else(|| cidr::PRIVATE.to_vec())),
+                    allow => TrustedPeers::Only(
+                        allow.unwrap_or_else(|| network::PRIVATE.map(AddressRange::from).into()),
+                    ),
                 };
                 return Ok(Listener { internal: Some(peers), ..Listener::plain(address) });
             }

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, net::SocketAddr, path::PathBuf, sync::Arc, time
 use registry_catalog::{FEATURE_LEVEL, SpecLimits, keys::STORE_BYTES_DEFAULT};
 use registry_storage::StoreKind;
 
-pub use self::networks::{OpenNetworks, parse_network};
+pub use self::networks::OpenNetworks;
 pub use self::tls::{Tls, TlsConfigs, TlsFiles, TlsMode};
 
 /// The maximum number of cluster members, including learners. A membership log entry can hold twice as many, because

@@ -6,7 +6,7 @@ use flux_tls::KeyFiles;
 use ipnet::IpNet;
 use registry_core::{
     access::{AccessConfig, AnonymousRule},
-    config::{OpenNetworks, TlsFiles, TlsMode, parse_network},
+    config::{OpenNetworks, TlsFiles, TlsMode},
 };
 
 use super::{Error, values::Value};
@@ -54,7 +54,7 @@ pub struct SecurityArgs {
     pub anonymous: Vec<AnonymousRule>,
     /// Networks that may read and change everything, through a port that has no authentication. A node needs them to listen
     /// beyond loopback without --root-token-file, or for its peers without --tls-ca
-    #[arg(long, env = "REGISTRY_OPEN_TO", value_name = "CIDR", value_delimiter = ',', value_parser = Value(parse_network))]
+    #[arg(long, env = "REGISTRY_OPEN_TO", value_name = "CIDR", value_delimiter = ',', value_parser = Value(flux_input::network::parse))]
     pub open_to: Vec<IpNet>,
     /// Append every change and every denial to this file, as lines of JSON
     #[arg(long, env = "REGISTRY_AUDIT_LOG", value_name = "FILE")]

@@ -20,10 +20,10 @@ use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use flux_commands::doctor::HostFinding;
+use flux_input::network::is_private;
 use flux_session::host::layout::{self, Layout};
 use flux_session::{CliError, Session};
 use flux_supervisor::firewall::{self, CopyPort, Request};
-use flux_supervisor::is_private;
 use tokio::time::sleep;
 
 use self::state::{Cluster, Status};

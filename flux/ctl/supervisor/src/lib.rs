@@ -53,7 +53,7 @@ pub use self::release::calls::make_internal;
 use self::settings::flags::HELP;
 pub use self::settings::flags::Run;
 pub use self::settings::host_address::{
-    ADDRESS_VARIABLE, Named, host_name, is_own, is_private, local_host, missing, named,
+    ADDRESS_VARIABLE, Named, host_name, is_own, local_host, missing, named,
 };
 pub use self::settings::mounts::{SharedVolume, shared_volumes};
 pub use self::settings::port::port_reference;

@@ -14,7 +14,7 @@ use ipnet::IpNet;
 use registry_catalog::{GRANTS_MAX, Grant, Grants, Invalid, TokenHash};
 use tracing::warn;
 
-use crate::config::{OpenNetworks, parse_network};
+use crate::config::OpenNetworks;
 
 /// Maximum length of a root token.
 const TOKEN_BYTES_MAX: usize = 4_096;
@@ -164,7 +164,7 @@ pub struct AnonymousRule {
 impl AnonymousRule {
     /// Parses a network, which is an address or a CIDR range, and its grants. The error names the value and the remedy.
     pub fn new(network: &str, grants: &[impl AsRef<str>]) -> Result<AnonymousRule, String> {
-        let network = parse_network(network.trim())?;
+        let network = flux_input::network::parse(network)?;
         if grants.is_empty() {
             return Err(format!("network {network} has no grant; add one, such as read or register:web"));
         }

@@ -10,7 +10,7 @@ use flux_supervisor::firewall::{self, Request};
 use ipnet::IpNet;
 use serde_json::json;
 
-use super::state::{self, Cluster, SETTINGS, Status, network};
+use super::state::{self, Cluster, SETTINGS, Status};
 use crate::config::record::Record;
 use crate::remote;
 use crate::servers::checks;
@@ -26,10 +26,10 @@ The cluster's hosts and all private addresses are always admitted.";
 #[derive(Debug, Args)]
 pub struct Firewall {
     /// Admit these addresses or networks too, separated by commas.
-    #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = network)]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = flux_input::network::parse)]
     allow: Vec<IpNet>,
     /// Stop admitting these entries of --allow. Their open connections continue.
-    #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = network)]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',', value_parser = flux_input::network::parse)]
     remove: Vec<IpNet>,
     /// Keep the table current, as flux-firewall.service.
     #[arg(long, hide = true, exclusive = true)]

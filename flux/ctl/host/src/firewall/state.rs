@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use flux_client::{Client, Error, internal};
+use flux_input::network;
 use flux_session::host::layout::Layout;
 use flux_session::{CliError, Session};
 use ipnet::IpNet;
@@ -80,14 +81,10 @@ pub(super) fn save(layout: &Layout, path: &str, value: &impl Serialize) -> Resul
 
 /// Reads [`SETTINGS`]. A line that is not a network admits no one.
 pub(super) fn allowed(layout: &Layout) -> Result<BTreeSet<IpNet>, CliError> {
-    Ok(layout.read(SETTINGS)?.unwrap_or_default().lines().filter_map(|line| network(line).ok()).collect())
-}
-
-pub(super) fn network(text: &str) -> Result<IpNet, &'static str> {
-    let text = text.trim();
-    let single = |_| text.parse::<IpAddr>().map(|address| IpNet::from(address.to_canonical()));
-    let network = text.parse::<IpNet>().or_else(single);
-    network
-        .map(|network| network.trunc())
-        .map_err(|_| "expected an address, or a network such as 203.0.113.0/24")
+    Ok(layout
+        .read(SETTINGS)?
+        .unwrap_or_default()
+        .lines()
+        .filter_map(|line| network::parse(line).ok())
+        .collect())
 }

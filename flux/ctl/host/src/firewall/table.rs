@@ -12,6 +12,7 @@ use std::os::fd::AsRawFd;
 use std::process::Stdio;
 use std::time::Duration;
 
+use flux_input::network::PRIVATE;
 use flux_session::host::layout::Layout;
 use ipnet::IpNet;
 use nix::sys::socket::{self, AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType};
@@ -22,17 +23,6 @@ use tokio::time::timeout;
 
 use super::state::{self, Cluster};
 use crate::servers::checks;
-
-/// The private, shared, link-local and unique local networks, which the internet does not route.
-const PRIVATE: [&str; 7] = [
-    "10.0.0.0/8",
-    "172.16.0.0/12",
-    "192.168.0.0/16",
-    "100.64.0.0/10",
-    "169.254.0.0/16",
-    "fc00::/7",
-    "fe80::/10",
-];
 
 const NFT_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -50,7 +40,7 @@ pub(super) struct Rules {
 impl Rules {
     pub fn new(layout: &Layout, ports: BTreeSet<u16>, cluster: &Cluster) -> Rules {
         let mut admitted =
-            Vec::from_iter(PRIVATE.map(|text| text.parse::<IpNet>().expect("it is a network")));
+            Vec::from_iter(PRIVATE.into_iter().filter(|network| !network.addr().is_loopback()));
         admitted.extend(cluster.hosts.iter().copied().map(IpNet::from));
         admitted.extend(state::allowed(layout).unwrap_or_default());
         // Containers can have public IPv6 addresses.

@@ -268,7 +268,7 @@ fn addresses_on(is_wanted: impl Fn(&str) -> bool) -> Vec<OwnAddress> {
         Some(OwnAddress {
             address,
             prefix_length: ones as u8,
-            is_private: flux_supervisor::is_private(address),
+            is_private: flux_input::network::is_private(address),
         })
     };
     let interfaces = getifaddrs().into_iter().flatten();

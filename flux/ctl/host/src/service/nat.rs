@@ -2,8 +2,9 @@
 
 use std::net::IpAddr;
 
+use flux_input::network::is_private;
 use flux_session::{CliError, Session};
-use flux_supervisor::{Named, Run, Words, is_private, named};
+use flux_supervisor::{Named, Run, Words, named};
 
 use super::{Service, recorded_address};
 use crate::config::record::Record;

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 pub use flux_client::internal::ADDRESS_VARIABLE;
 use flux_client::internal::source_address;
+use flux_input::network::is_private;
 use flux_session::flags::instance::InstanceFlags;
 use futures_util::StreamExt as _;
 use futures_util::future::LocalBoxFuture;
@@ -149,19 +150,6 @@ pub fn named(flags: &InstanceFlags) -> LocalBoxFuture<'_, Option<Named>> {
 /// Returns whether this machine can listen on `address`.
 pub fn is_own(address: IpAddr) -> bool {
     UdpSocket::bind((address, 0)).is_ok()
-}
-
-/// Returns whether the internet does not route `address`. That includes 100.64.0.0/10, which Tailscale uses.
-pub fn is_private(address: IpAddr) -> bool {
-    match address.to_canonical() {
-        IpAddr::V4(ip) => {
-            ip.is_private()
-                || ip.is_loopback()
-                || ip.is_link_local()
-                || matches!(ip.octets(), [100, 64..128, ..])
-        }
-        IpAddr::V6(ip) => ip.is_loopback() || ip.is_unique_local() || ip.is_unicast_link_local(),
-    }
 }
 
 fn recorded() -> Option<IpAddr> {

@@ -1,6 +1,7 @@
 //! Tests with real files, pipes and threads.
 
 mod files;
+mod networks;
 mod watch;
 
 use std::path::{Path, PathBuf};
