@@ -57,9 +57,12 @@ impl RouteHistory {
         }
     }
 
-    /// Reads the mark of `instance`. Call it before the instance is added.
+    /// Reads the mark of `instance`. Call it before the instance is added. A mark says nothing about policies, so it does not
+    /// replace the evidence of one.
     pub fn note_instance(&mut self, instance: &flux_client::Instance) {
-        if let Some(cluster_id) = instance.metadata.get(ROUTED_KEY) {
+        if let Some(cluster_id) = instance.metadata.get(ROUTED_KEY)
+            && !self.services.get(&instance.service).is_some_and(|known| known.is_protected)
+        {
             self.note(&instance.service, cluster_id, false);
         }
     }

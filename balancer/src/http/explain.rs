@@ -14,7 +14,7 @@ use super::local_reply::is_scrape;
 use super::{forwarded, max_forwards};
 use crate::picker::{self, Key, PickError, PickRequest, Queue, Settings, Strategy};
 use crate::pool::{Entry, HealthStatus, Pool};
-use crate::route::{Action, Route, Selector};
+use crate::route::{Action, Route, Routes, Selector};
 use crate::table::Table;
 use balancer_http1::Request;
 
@@ -341,7 +341,7 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
     if let Some((service, pause)) = pauses.find(|(_, pause)| !pause.exempts(question.client.parse().ok())) {
         (picked, outcome, why) = (None, Outcome::Paused, format!("{service} is {}", pause.mode));
     }
-    let evaluator = Evaluator::new(pool, selector, load_balancing, &tried, picked, &why);
+    let evaluator = Evaluator::new(&table.routes, pool, selector, load_balancing, &tried, picked, &why);
     let mut endpoints: Vec<Candidate> = table.entries().map(|entry| evaluator.candidate(entry)).collect();
     endpoints.sort_by(|a, b| a.id.cmp(&b.id));
     let picked = picked.map(|entry| entry.endpoint.id.to_string());
@@ -422,6 +422,7 @@ fn how(strategy: Strategy, affinity: &Affinity, pool: &Pool, entry: &Entry) -> S
 
 /// Computes the verdict for each endpoint.
 struct Evaluator<'a> {
+    routes: &'a Routes,
     here: HashMap<u64, f64>,
     pool: &'a Pool,
     known: HashMap<u64, &'a Entry>,
@@ -436,6 +437,7 @@ struct Evaluator<'a> {
 
 impl<'a> Evaluator<'a> {
     fn new(
+        routes: &'a Routes,
         pool: &'a Pool,
         selector: &'a Selector,
         load_balancing: &'a Settings,
@@ -444,6 +446,7 @@ impl<'a> Evaluator<'a> {
         how: &'a str,
     ) -> Evaluator<'a> {
         Evaluator {
+            routes,
             here: pool.shares().map(|(entry, share)| (entry.endpoint.key, share)).collect(),
             pool,
             known: pool.entries().iter().map(|entry| (entry.endpoint.key, entry)).collect(),
@@ -474,7 +477,12 @@ impl<'a> Evaluator<'a> {
     fn verdict(&self, entry: &Entry) -> (Verdict, String) {
         let key = entry.endpoint.key;
         let Some(entry) = self.known.get(&key).copied() else {
-            return (Verdict::LeftOut, format!("the request goes to {}", named(self.selector)));
+            let service = &entry.endpoint.service;
+            let why = match self.routes.why_only_named(service).filter(|_| self.selector.service.is_none()) {
+                Some(cause) => format!("{service} {cause}, so only a route that names it reaches it"),
+                None => format!("the request goes to {}", named(self.selector)),
+            };
+            return (Verdict::LeftOut, why);
         };
         let health = format!("state is {}: {}", entry.health.name(), entry.why);
         if self.picked.is_some_and(|picked| picked.endpoint.key == key) {

@@ -28,8 +28,19 @@ impl Routes {
         changes.services.push(service);
     }
 
-    /// Whether the routes to all services omit `service`. A request for any service must not reach a database either.
+    /// Whether the routes to all services omit `service`.
     pub fn is_only_named(&self, service: &str) -> bool {
-        self.is_internal(service) || self.is_tcp_service(service) || self.routed.contains(service)
+        self.why_only_named(service).is_some()
+    }
+
+    /// Describes why the routes to all services omit `service`. A request for any service must not reach a database either.
+    pub fn why_only_named(&self, service: &str) -> Option<&'static str> {
+        if self.is_internal(service) {
+            Some("is internal")
+        } else if self.is_tcp_service(service) {
+            Some("has a TCP listener")
+        } else {
+            self.routed.contains(service).then_some("has or had a stored route")
+        }
     }
 }

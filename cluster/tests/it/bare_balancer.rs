@@ -80,6 +80,11 @@ impl Machine {
         self.ctl(&format!("register {service} --id {id} --url http://{address} --ttl 10m")).await;
     }
 
+    async fn is_served(&self, host: &str) -> bool {
+        let request = http::request("GET", &format!("http://{}/", self.addresses[3]), &[("host", host)], "");
+        http::Client::new(false).try_send(request, TIMEOUT).await.is_ok_and(|reply| reply.status == 200)
+    }
+
     /// Waits until exactly these instances or statuses respond to the requests for `host`.
     async fn expect(&self, host: &str, expected: &str) {
         let (client, url) = (http::Client::new(false), format!("http://{}/", self.addresses[3]));
@@ -161,6 +166,36 @@ fn balancer_follows_a_wiped_registry_but_publishes_nothing_that_was_protected() 
 }
 
 #[test]
+fn copy_whose_route_was_lost_in_a_wipe_stays_out_of_the_pool() {
+    run(async {
+        let machine = Machine::new("bare_wiped_under_run");
+        let mut node = machine.new_node();
+        let host = free_address().ip();
+        let flags = format!("--host {host} --port auto --route wiped.test --ttl 3s");
+        let line = format!("registryctl run wiped {flags} -- {EXE} release --host {host} --version v1");
+        let _supervisor = machine.spawn("run", &line);
+        let log_has = async |text: &str| {
+            let log = || fs::read_to_string(machine.dir.join("run.log")).unwrap_or_default();
+            eventually(text, TIMEOUT * 2, async || log().contains(text)).await;
+        };
+        log_has("ready: confirmed").await;
+
+        node.kill().await.expect("it runs");
+        let _node = machine.new_node();
+        log_has("wiped gets no public requests, because the registry no longer has its routes").await;
+        machine.serve("other-1").await;
+        let _balancer = machine.balancer();
+        machine.expect("other.test", "other-1").await;
+        let explain = format!("http://{}/v1/explain?host=other.test", machine.addresses[4]);
+        let explained = get_json(&explain).await.expect("the balancer runs").to_string();
+        assert!(explained.contains("wiped has or had a stored route"), "{explained}");
+
+        machine.ctl("service set wiped --route wiped.test --wait").await;
+        eventually("it serves again", TIMEOUT, async || machine.is_served("wiped.test").await).await;
+    });
+}
+
+#[test]
 fn only_copy_outlasts_its_lease_only_on_an_automatic_port() {
     run(async {
         let machine = Machine::new("bare_lone_expiry");
@@ -177,13 +212,8 @@ fn only_copy_outlasts_its_lease_only_on_an_automatic_port() {
                     ),
                 )
             });
-        let status = async |host: &str| {
-            let request =
-                http::request("GET", &format!("http://{}/", machine.addresses[3]), &[("host", host)], "");
-            http::Client::new(false).try_send(request, TIMEOUT).await.is_ok_and(|reply| reply.status == 200)
-        };
         eventually("both serve", TIMEOUT, async || {
-            status("automatic.test").await && status("fixed.test").await
+            machine.is_served("automatic.test").await && machine.is_served("fixed.test").await
         })
         .await;
         for supervisor in &supervisors {
@@ -199,6 +229,6 @@ fn only_copy_outlasts_its_lease_only_on_an_automatic_port() {
         // The balancer applies the changes in order.
         machine.serve("later-1").await;
         machine.expect("other.test", "later-1").await;
-        assert!(status("automatic.test").await);
+        assert!(machine.is_served("automatic.test").await);
     });
 }

@@ -25,7 +25,8 @@ pub const PARTICIPANT: &str = "participant";
 /// The value of that header that also asks for [`ROUTED_KEY`].
 pub const DEFAULT_POOL_PARTICIPANT: &str = "default-pool-participant";
 
-/// The metadata key that marks the instances of a service that has or had a stored route. Its value is the cluster's id.
+/// The metadata key that marks the instances of a service that has or had a stored route. A supervisor adds it with
+/// `--route`, so that it outlasts the registry's data. In a balancer's watch, its value is the cluster's id.
 pub const ROUTED_KEY: &str = "flux.routed";
 
 /// May follow a service's name in the authority of a call.

@@ -106,7 +106,8 @@ impl InternalFilter {
     }
 
     fn is_routed(&self, record: &Record) -> bool {
-        self.routed.as_ref().is_some_and(|routed| routed.contains(record.service()))
+        let has_own_mark = || record.spec.metadata.get(ROUTED_KEY).is_some();
+        self.routed.as_ref().is_some_and(|routed| routed.contains(record.service()) || has_own_mark())
     }
 
     /// A mark of another cluster means that the setting was lost with that cluster's data.

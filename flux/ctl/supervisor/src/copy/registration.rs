@@ -340,7 +340,10 @@ impl<'a, 's> CopyRegistration<'a, 's> {
                     RegistrationState::Lost { reason } => {
                         self.progress(&format!("not registered, retrying: {reason}"))
                     }
-                    RegistrationState::Registered { .. } => self.log("registered"),
+                    RegistrationState::Registered { .. } => {
+                        self.log("registered");
+                        Box::pin(crate::settings::routes::warn_if_lost(self.session, &self.launch)).await;
+                    }
                     RegistrationState::Draining | RegistrationState::Stopped => {}
                 }
             }

@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use flux_client::RoutesChange;
+use flux_input::command;
 use flux_routes::StoredRoute;
 use flux_session::flags::routes::{command_for_options, refused};
 use flux_session::output::some_of;
@@ -89,6 +90,22 @@ pub(crate) async fn add_on_reload(session: &Session<'_>, launch: &Launch) -> Res
         result => result?,
     }
     require_options(session, service, &routes).await
+}
+
+/// Warns if the flags have routes and the service has none, as after the registry has lost its data. The routes are not added
+/// again unasked, because an operator may have given the lost ones a policy.
+pub(crate) async fn warn_if_lost(session: &Session<'_>, launch: &Launch) {
+    let service = &launch.flags.instance.service;
+    if !launch.flags.routes.is_empty()
+        && let Ok(Ok(stored)) = timeout(LOOKUP_TIMEOUT, session.client.routes(Some(service))).await
+        && stored.value.routes.is_empty()
+    {
+        let set = command!("registryctl service set {} --route ROUTE", service);
+        session.log(&format!(
+            "warning: {service} gets no public requests, because the registry no longer has its routes; restart this \
+             supervisor, or add them with `{set}` and any --policy that they had"
+        ));
+    }
 }
 
 /// Fails with [`CliError::Call`] if a call fails, and otherwise if a route would expose an internal service.

@@ -1,6 +1,7 @@
 //! Chooses the address of a new copy, and describes its instance.
 
 use flux_client::{FOLLOWER_KEY, Instance, TTL_DEFAULT};
+use flux_records::internal::ROUTED_KEY;
 use flux_session::CliError;
 use flux_session::flags::instance::mark_supervised;
 
@@ -29,6 +30,9 @@ pub(super) async fn next_instance(
     let mut instance = launch.flags.record(Some(&host), port, TTL_DEFAULT)?;
     instance.version = version;
     instance.metadata.extend(launch.follower.clone().map(|id| (FOLLOWER_KEY.to_owned(), id)));
+    if !launch.flags.routes.is_empty() {
+        instance.metadata.insert(ROUTED_KEY.to_owned(), "true".to_owned());
+    }
     mark_supervised(&mut instance, !matches!(launch.flags.port(), Some(Port::Auto | Port::None)));
     if instance.health_path.is_empty() && health::is_http(&instance) {
         // The balancers must check the same path, whatever their own default.
