@@ -15,8 +15,8 @@ fuzz_target!(|bytes: &[u8]| {
         assert!(!name.is_empty() && !name.contains(char::is_control) && text.contains(name.as_str()));
         assert!(hash.len() == 60 && hash.starts_with("$2") && text.contains(hash.as_str()));
     }
-    // The accepted users, written out again, are a valid file. The comment keeps a name from being taken for a BOM.
+    // The accepted users, written out again, are a valid file.
     let lines: String = file.hashes.iter().map(|(name, hash)| format!("{name}:{hash}\n")).collect();
-    let again = htpasswd::parse(&format!("#\n{lines}"));
+    let again = htpasswd::parse(&lines);
     assert!(again.hashes == file.hashes && again.problems.is_empty());
 });

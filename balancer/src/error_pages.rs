@@ -127,8 +127,7 @@ fn file_names() -> impl Iterator<Item = String> {
 
 fn read_page(path: &Path) -> Result<String, String> {
     let text = file::read(path, MEBIBYTES_MAX, Streams::Refuse).and_then(|bytes| file::text(&bytes));
-    let text = text.map_err(|error| format!("cannot read {}: {error}", path.display()))?;
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    text.map_err(|error| format!("cannot read {}: {error}", path.display()))
 }
 
 impl Source for Reader {

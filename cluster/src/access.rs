@@ -42,8 +42,8 @@ impl Access {
 
     /// Sends the first token in `file`.
     pub(crate) fn present(&mut self, file: &Path) -> io::Result<()> {
-        let text = fs::read_to_string(file)?;
-        let token = text.trim_start_matches('\u{feff}').split_whitespace().next();
+        let text = flux_input::file::text(&fs::read(file)?)?;
+        let token = text.split_whitespace().next();
         let header = token.and_then(|token| HeaderValue::try_from(format!("{SCHEME}{token}")).ok());
         let mut header = header.ok_or_else(|| io::Error::other("the file does not start with a token"))?;
         header.set_sensitive(true);

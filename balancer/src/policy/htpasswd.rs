@@ -26,7 +26,7 @@ pub struct Htpasswd {
 /// Parses lines of the form `NAME:HASH` or `NAME:HASH:COMMENT`. A `#` starts a comment at the start of a line or after a hash.
 pub fn parse(text: &str) -> Htpasswd {
     let (mut file, mut seen) = (Htpasswd::default(), BTreeSet::new());
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let text = text.replace("\r\n", "\n");
     for (line, number) in text.split(['\n', '\r']).map(str::trim).zip(1..) {
         if line.is_empty() || line.starts_with('#') {
             continue;

@@ -40,7 +40,7 @@ fn ordinary_variations_of_a_file_give_the_same_users() {
         format!("ann:{HASH}\rbob:{HASH}\r"),
         format!("# staff\n\n  ann:{HASH}  \nbob : {HASH}:Bob, sales\n\n"),
     ] {
-        assert_eq!(htpasswd::parse(&text), plain, "{text:?}");
+        assert_eq!(htpasswd::parse(&flux_input::file::text_lossy(text.as_bytes())), plain, "{text:?}");
     }
 }
 

@@ -102,7 +102,7 @@ impl TextFile {
 /// Parses the format of hosts(5). Like the C library, it skips lines that do not start with an address.
 fn parse_hosts(text: &str) -> HashMap<String, Vec<SocketAddr>> {
     let mut hosts: HashMap<String, Vec<SocketAddr>> = HashMap::new();
-    for line in text.trim_start_matches('\u{feff}').lines() {
+    for line in text.lines() {
         let mut words = line.split('#').next().unwrap_or_default().split_whitespace();
         let Some(Ok(ip)) = words.next().map(str::parse) else { continue };
         for name in words {

@@ -128,6 +128,7 @@ fn errors_name_what_a_key_file_holds() {
         (block("PUBLIC KEY", "AAAA"), "public key"),
         (block("PRIVATE KEY", "AAAA"), "unsupported type"),
         (block("PRIVATE KEY", "A?A"), "base64"),
+        (block("PRIVATE KEY", "AAAA") + "-\0-\0", "UTF-16"),
         ("-----BEGIN PRIVATE KEY-----\nAAAA".to_owned(), "incomplete"),
         ("0\x03\x02\x01\x03".to_owned(), "PKCS#12"),
         (" ".repeat((1 << 20) + 1), "limit of 1 MiB"),

@@ -48,7 +48,10 @@ fn killed_restores_rebuild_the_site_at_other_addresses() {
         let client = "etc/flux/client.env";
         fs::write(old.path(client), format!("{}FLUX_HOST_ADDRESS={}\n", old.read(client), old.address))
             .expect("writable");
-        let (file, second_file, key) = (back_up(&old).await, back_up(&old_second).await, old.path(KEY));
+        let (file, second_file, key) =
+            (back_up(&old).await, back_up(&old_second).await, old.home.join("kept.key"));
+        // An editor on Windows has saved the key.
+        fs::write(&key, format!("\u{feff}{}", old.read(KEY).replace('\n', "\r\n"))).expect("writable");
         let newer = back_up(&old).await;
         old.kill().await;
 

@@ -105,40 +105,27 @@ fn read_limited(file: File, mebibytes_max: u64) -> io::Result<Vec<u8>> {
     Ok(bytes)
 }
 
-/// Decodes UTF-8, or UTF-16, which Windows PowerShell writes.
+/// Decodes UTF-8, or the encoding that a byte order mark names. Windows PowerShell writes UTF-16 with one.
 pub fn text(bytes: &[u8]) -> io::Result<String> {
-    let not_text = |before: &[u8]| {
-        let line = before.split(|&byte| byte == b'\n').count();
-        io::Error::other(format!("line {line} is not UTF-8 text; save the file as UTF-8"))
-    };
-    let text = match utf16(bytes) {
-        Some(text) => text?,
-        None => str::from_utf8(bytes).map_err(|error| not_text(&bytes[..error.valid_up_to()]))?.to_owned(),
-    };
+    let (text, is_malformed) = decode(bytes);
     // A crash can leave NUL bytes in a file, and a parser may take the first one for the end.
-    match text.find('\0') {
-        Some(index) => Err(not_text(&text.as_bytes()[..index])),
+    match text.find(|c| c == '\0' || is_malformed && c == char::REPLACEMENT_CHARACTER) {
+        Some(index) => {
+            let line = text[..index].split('\n').count();
+            Err(io::Error::other(format!("line {line} is not UTF-8 text; save the file as UTF-8")))
+        }
         None => Ok(text),
     }
 }
 
 /// Like [`text`], for a format that is ASCII apart from its comments, which may be in any encoding.
 pub fn text_lossy(bytes: &[u8]) -> String {
-    utf16(bytes).and_then(Result::ok).unwrap_or_else(|| String::from_utf8_lossy(bytes).into_owned())
+    decode(bytes).0
 }
 
-/// Decodes `bytes` if they start with a byte order mark, or with two ASCII characters, in UTF-16.
-fn utf16(bytes: &[u8]) -> Option<io::Result<String>> {
-    type Decode = fn([u8; 2]) -> u16;
-    let (rest, unit): (&[u8], Decode) = match bytes {
-        [0xff, 0xfe, rest @ ..] => (rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => (rest, u16::from_be_bytes),
-        [1..0x80, 0, 1..0x80, 0, ..] => (bytes, u16::from_le_bytes),
-        [0, 1..0x80, 0, 1..0x80, ..] => (bytes, u16::from_be_bytes),
-        _ => return None,
-    };
-    let (pairs, odd) = rest.as_chunks::<2>();
-    let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-    let text = String::from_utf16(&units).ok().filter(|_| odd.is_empty());
-    Some(text.ok_or_else(|| io::Error::other("it is not valid UTF-16; save the file as UTF-8")))
+/// Returns the text, and whether any bytes had to be replaced.
+fn decode(bytes: &[u8]) -> (String, bool) {
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    // Converting a file that has a mark can add a second one.
+    (text.trim_start_matches('\u{feff}').to_owned(), is_malformed)
 }

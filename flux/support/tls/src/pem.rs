@@ -107,10 +107,14 @@ fn contents(path: &Path, what: &str, mebibytes_max: u64) -> Result<Contents, Str
         let remedy = if is_denied { "; make this process's user the owner of the file" } else { "" };
         format!("cannot read {what} in PEM: {error}{remedy}")
     })?;
-    // The blocks are ASCII, and the text around them may be in any encoding. Without its NUL bytes, the UTF-16 that Windows
-    // PowerShell writes is ASCII too, even where it has been appended to another file.
-    let blocks = blocks(&String::from_utf8_lossy(&bytes).replace('\0', ""))?;
+    // The blocks are ASCII, and the text around them may be in any encoding.
+    let text = file::text_lossy(&bytes);
+    let blocks = blocks(&text)?;
     let is_der = blocks.is_empty() && bytes.first() == Some(&DER_SEQUENCE);
+    // The blocks in such a part would be overlooked.
+    if !is_der && text.contains('\0') {
+        return Err("has a part in UTF-16, or other binary data; save the whole file as UTF-8".to_owned());
+    }
     Ok(if is_der { Contents::Der(bytes) } else { Contents::Pem(blocks) })
 }
 

@@ -113,7 +113,8 @@ fn parse(body: &[u8]) -> Result<Value, String> {
     if body.len() > BODY_BYTES_MAX {
         return Err(format!("has {} bytes; at most {BODY_BYTES_MAX} are allowed", body.len()));
     }
-    let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body).trim_ascii_start();
+    let text = flux_input::file::text(body).map_err(|_| "is not UTF-8 text")?;
+    let body = text.as_bytes().trim_ascii_start();
     match body.starts_with(b"<") {
         true => xml_reader::read(body).map_err(|why| format!("is not valid XML: {why}")),
         false => serde_json::from_slice(body).map_err(|error| format!("is not valid JSON: {error}")),

@@ -83,15 +83,14 @@ pub(super) fn parse(file: Vec<u8>, prefix: &str) -> Result<KeyFile, String> {
 fn records(file: Vec<u8>) -> Result<Vec<Record>, String> {
     // Decoding copies the file, which may be a large one of another kind.
     let head = text_lossy(&file[..file.len().min(HEAD_BYTES)]);
-    let head = head.trim_start_matches('\u{feff}').trim_start();
+    let head = head.trim_start();
     if !head.is_empty() && !head.starts_with(['[', 'n']) {
         return Err("the file is not a JSON list".to_owned());
     }
     let text = text(&file).map_err(|error| error.to_string())?;
     drop(file);
     // Go writes an empty list as null.
-    let records: Option<Vec<Record>> =
-        serde_json::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())?;
+    let records: Option<Vec<Record>> = serde_json::from_str(&text).map_err(|error| error.to_string())?;
     Ok(records.unwrap_or_default())
 }
 

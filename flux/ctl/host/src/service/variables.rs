@@ -125,7 +125,7 @@ impl Service<'_> {
     /// Returns the user's lines in `NAME.env`. Fails if the user has set up the whole service.
     pub(super) fn own_lines(&self) -> Result<String, CliError> {
         let Some(text) = self.layout.read(&self.env)? else { return Ok(String::new()) };
-        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+        let text = text.replace("\r\n", "\n");
         let has_own_token = self.layout.has(&self.token) && !self.layout.has(&self.marker);
         match user_part(&text) {
             Some(lines) => Ok(lines),
@@ -158,9 +158,7 @@ impl Service<'_> {
                 hint,
             });
         }
-        for found in
-            assignments(text.trim_start_matches('\u{feff}')).iter().filter(|it| !is_own_variable(&it.name))
-        {
+        for found in assignments(&text).iter().filter(|it| !is_own_variable(&it.name)) {
             let (place, name) = (format!("{file}, line {}", found.line), &found.name);
             if !is_variable(name) {
                 return Err(CliError::Usage {

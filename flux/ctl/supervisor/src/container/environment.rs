@@ -66,8 +66,7 @@ pub(crate) fn engine_variables(
     let read = |name| file::read(&launch.directory().unwrap_or_default().join(name), 1, Streams::Refuse).ok();
     let files: Vec<_> =
         words.values(&["--env-file"]).filter_map(read).map(|it| file::text_lossy(&it)).collect();
-    let lines =
-        files.iter().flat_map(|text| text.trim_start_matches('\u{feff}').lines()).map(str::trim_start);
+    let lines = files.iter().flat_map(|text| text.lines()).map(str::trim_start);
     let set: BTreeMap<&str, &str> = (lines
         .filter(|line| !line.starts_with('#'))
         .chain(words.values(&ENV_FLAG)))

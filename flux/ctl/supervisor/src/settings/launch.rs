@@ -246,7 +246,7 @@ fn read_version(path: &Path) -> Result<String, CliError> {
     let hint = "name a text file with one line, such as 1.4.2".to_owned();
     // Reading a pipe would block the supervisor.
     let read = file::read(path, 1, Streams::Refuse).and_then(|bytes| file::text(&bytes));
-    match read.as_deref().map(|text| text.trim_start_matches('\u{feff}').trim()) {
+    match read.as_deref().map(str::trim) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             Err(CliError::NotFound { what: what(&error), hint })
         }

@@ -177,7 +177,7 @@ fn claim(path: &Path) -> io::Result<Claim> {
 fn read(launch: &Launch, ending: &str) -> io::Result<String> {
     let path = path(launch, ending).ok_or(io::ErrorKind::NotFound)?;
     let text = file::text(&file::read(&path, 1, Streams::Refuse)?)?;
-    Ok(text.trim_start_matches('\u{feff}').trim().to_owned())
+    Ok(text.trim().to_owned())
 }
 
 fn read_or_warn<T: Default>(

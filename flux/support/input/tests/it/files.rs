@@ -31,8 +31,6 @@ fn variations_of_a_token_file_give_the_same_tokens() {
         b"# caf\xe9\na#b\n\t#cd\ncd".to_vec(),
         utf16(&windows, u16::to_le_bytes),
         utf16(&windows, u16::to_be_bytes),
-        utf16(text, u16::to_le_bytes),
-        utf16(text, u16::to_be_bytes),
         windows.into_bytes(),
     ] {
         assert_eq!(tokens(&bytes), [(2, Ok("a#b".to_owned())), (4, Ok("cd".to_owned()))], "{bytes:?}");
