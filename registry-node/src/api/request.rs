@@ -18,7 +18,6 @@ use axum::{
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
-use serde::de::DeserializeOwned;
 use tokio::time::{Sleep, sleep, timeout};
 
 use super::Api;
@@ -43,7 +42,7 @@ fn invalid_path(parts: &Parts) -> Problem {
 /// The fields of a request whose body is not read.
 pub struct Params<T>(pub T);
 
-impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Params<T> {
+impl<S: Send + Sync, T: input::Fields> FromRequestParts<S> for Params<T> {
     type Rejection = Problem;
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Params<T>, Problem> {
         fields(parts, input::Body::Optional(&[])).await.map(Params)
@@ -53,7 +52,7 @@ impl<S: Send + Sync, T: DeserializeOwned> FromRequestParts<S> for Params<T> {
 /// The fields of a request that may have a body.
 pub struct Input<T>(pub T);
 
-impl<T: DeserializeOwned> FromRequest<Api> for Input<T> {
+impl<T: input::Fields> FromRequest<Api> for Input<T> {
     type Rejection = Problem;
     async fn from_request(request: Request, api: &Api) -> Result<Input<T>, Problem> {
         let (mut parts, body) = with_body(request, api).await?;
@@ -64,7 +63,7 @@ impl<T: DeserializeOwned> FromRequest<Api> for Input<T> {
 /// The fields of a request that must have a JSON body. The content type is ignored.
 pub struct Message<T>(pub T);
 
-impl<T: DeserializeOwned> FromRequest<Api> for Message<T> {
+impl<T: input::Fields> FromRequest<Api> for Message<T> {
     type Rejection = Problem;
     async fn from_request(request: Request, api: &Api) -> Result<Message<T>, Problem> {
         let (mut parts, body) = with_body(request, api).await?;
@@ -75,7 +74,7 @@ impl<T: DeserializeOwned> FromRequest<Api> for Message<T> {
 /// The JSON body of a legacy request. The query is ignored, as it is by the original registry.
 pub struct LegacyMessage<T>(pub T);
 
-impl<T: DeserializeOwned> FromRequest<Api> for LegacyMessage<T> {
+impl<T: input::Fields> FromRequest<Api> for LegacyMessage<T> {
     type Rejection = Problem;
     async fn from_request(request: Request, api: &Api) -> Result<LegacyMessage<T>, Problem> {
         let (_, body) = with_body(request, api).await?;
@@ -84,7 +83,7 @@ impl<T: DeserializeOwned> FromRequest<Api> for LegacyMessage<T> {
     }
 }
 
-async fn fields<T: DeserializeOwned>(parts: &mut Parts, body: input::Body<'_>) -> Result<T, Problem> {
+async fn fields<T: input::Fields>(parts: &mut Parts, body: input::Body<'_>) -> Result<T, Problem> {
     with_fields(parts, body, read_fields).await
 }
 
@@ -100,7 +99,7 @@ pub async fn with_fields<T>(
 }
 
 /// Reads a message, and adds its warnings to the response.
-pub fn read_fields<T: DeserializeOwned>(request: input::Request<'_>) -> Result<T, Problem> {
+pub fn read_fields<T: input::Fields>(request: input::Request<'_>) -> Result<T, Problem> {
     let (message, ignored) = input::read(request);
     warnings::add(ignored);
     Ok(message?)

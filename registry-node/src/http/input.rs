@@ -1,14 +1,13 @@
 //! Reads the path parameters, query string and JSON body of a REST request into one typed message.
 //!
-//! The reader is a serde deserializer, so it works for the generated proto3 JSON code and for derived structs. A field
-//! may be in the query or in the body, in camelCase or snake_case. A tuple reads several structs from the same fields,
-//! and `()` reads none. Handlers use it through the extractors in `api::request`.
+//! A field may be in the query or in the body, in camelCase or snake_case. Handlers use the reader through the extractors
+//! in `api::request`.
 //!
-//! `json` and `query` split the text into fields, `object` matches them to a struct, `field` converts the values, and
-//! `names` finds the field that a misspelt name probably means.
+//! `json` and `query` split the text into fields, `object` matches them to a message and judges the others, `message`
+//! fills it, and `names` finds the field that a misspelt name probably means.
 
-mod field;
 mod json;
+mod message;
 mod names;
 mod object;
 mod query;
@@ -17,10 +16,9 @@ mod tests;
 
 use std::{borrow::Cow, cell::RefCell, fmt};
 
-use serde::de::DeserializeOwned;
-
-use self::{field::Failure, object::Object};
+use self::object::Object;
 pub use self::{
+    message::{Both, Fields, NoFields},
     names::resembles,
     query::{has_parameter, reject_parameters},
 };
@@ -60,14 +58,16 @@ pub enum Error {
 }
 
 /// Reads a request as `T`. Also returns warnings about the fields that were ignored.
-pub fn read<T: DeserializeOwned>(request: Request<'_>) -> (Result<T, Error>, Vec<String>) {
+pub fn read<T: Fields>(request: Request<'_>) -> (Result<T, Error>, Vec<String>) {
     let context = Context { legacy: matches!(request.body, Body::Legacy(_)), warnings: RefCell::default() };
     (read_with(request, &context), context.warnings.take())
 }
 
-fn read_with<T: DeserializeOwned>(request: Request<'_>, context: &Context) -> Result<T, Error> {
+fn read_with<T: Fields>(request: Request<'_>, context: &Context) -> Result<T, Error> {
     let (Body::Required(bytes) | Body::Optional(bytes) | Body::Legacy(bytes)) = request.body;
-    let text = json::decode(bytes)?;
+    let text = flux_input::file::text(bytes).map_err(|_| {
+        Error::Malformed("the request body is not text; send JSON in UTF-8, without compression".to_owned())
+    })?;
     let mut entries = Vec::with_capacity(if text.is_empty() { 4 } else { 16 });
     for (name, value) in request.path {
         entries.push(Entry::new(Cow::Borrowed(name), Value::Text(Cow::Borrowed(value)), Source::Path));
@@ -81,13 +81,8 @@ fn read_with<T: DeserializeOwned>(request: Request<'_>, context: &Context) -> Re
         }
         _ => json::parse_object(&text, &mut entries)?,
     }
-    let mut object = Object::new(entries, &Location::Root, context);
-    let message = T::deserialize(&mut object).map_err(|failure| match failure {
-        Failure::Explained(error) => error,
-        _ => Error::Malformed(
-            "the fields of the request do not fit this call; see docs/reference/api.md".to_owned(),
-        ),
-    })?;
+    let mut object = Object::new(entries, T::names(), context);
+    let message = T::read(&object.select()?, context)?;
     object.check_unknown_fields()?;
     Ok(message)
 }
@@ -105,7 +100,7 @@ fn shorten(text: &str) -> Cow<'_, str> {
 }
 
 /// The state shared by all fields of a request.
-struct Context {
+pub struct Context {
     legacy: bool,
     warnings: RefCell<Vec<String>>,
 }
@@ -121,7 +116,7 @@ impl Context {
 }
 
 /// A field as the client sent it.
-struct Entry<'a> {
+pub struct Entry<'a> {
     name: Cow<'a, str>,
     value: Value<'a>,
     source: Source,
@@ -132,6 +127,11 @@ struct Entry<'a> {
 impl<'a> Entry<'a> {
     fn new(name: Cow<'a, str>, value: Value<'a>, source: Source) -> Entry<'a> {
         Entry { name, value, source, known: false }
+    }
+
+    /// Returns the name for a message.
+    fn place(&self) -> String {
+        shorten(&self.name).escape_debug().to_string()
     }
 }
 
@@ -189,24 +189,6 @@ impl fmt::Display for Value<'_> {
             Value::List(_) => out.write_str("a list"),
             Value::Object(_) => out.write_str("an object"),
             _ => out.write_str(&shorten(self.text())),
-        }
-    }
-}
-
-/// The position of a value in the request, shown as in `instances[3].ttlMs`.
-enum Location<'a> {
-    Root,
-    Field(&'a Location<'a>, &'a str),
-    Index(&'a Location<'a>, usize),
-}
-
-impl fmt::Display for Location<'_> {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Location::Root => Ok(()),
-            Location::Field(Location::Root, name) => write!(out, "{}", shorten(name).escape_debug()),
-            Location::Field(parent, name) => write!(out, "{parent}.{}", shorten(name).escape_debug()),
-            Location::Index(parent, index) => write!(out, "{parent}[{index}]"),
         }
     }
 }

@@ -23,7 +23,11 @@ use crate::{
         Api, convert,
         request::{Input, Message, Params},
     },
-    http::{error, input, reply::Problem},
+    http::{
+        error,
+        input::{self, NoFields},
+        reply::Problem,
+    },
 };
 
 /// A node id as text, so that the error for a name can say what to use instead.
@@ -126,7 +130,7 @@ async fn backup_stream(
 
 pub async fn backup_over_rest(
     Client { api, registry, stop, .. }: Client,
-    _: Params<()>,
+    _: Params<NoFields>,
 ) -> Result<Response, Problem> {
     let answer = registry.backup().await.map_err(|error| api.problem(error))?;
     let name = format!("attachment; filename=\"registry-{}.snapshot\"", answer.header.revision);

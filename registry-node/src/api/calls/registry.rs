@@ -33,7 +33,11 @@ use crate::{
         request::{Input, Message, Params},
         suspicious,
     },
-    http::{input, reply::Problem, warnings},
+    http::{
+        input::{self, Both},
+        reply::Problem,
+        warnings,
+    },
 };
 
 /// The fields of a registration that are not part of the instance.
@@ -70,7 +74,7 @@ pub async fn register(request: pb::RegisterRequest, client: Client) -> Result<pb
 pub async fn register_over_rest(
     sender: Client,
     uri: Uri,
-    Message((instance, options)): Message<(pb::Instance, RegisterOptions)>,
+    Message(Both(instance, options)): Message<Both<pb::Instance, RegisterOptions>>,
 ) -> Result<(StatusCode, Response), Problem> {
     let RegisterOptions { expected_revision, by, why, mut client, seq, weight } = options;
     let query = uri.query().unwrap_or_default();
@@ -180,7 +184,7 @@ pub async fn list_services(
 pub async fn list_services_over_rest(
     client: Client,
     uri: Uri,
-    Params((request, filter)): Params<(pb::ListServicesRequest, ServiceFilter)>,
+    Params(Both(request, filter)): Params<Both<pb::ListServicesRequest, ServiceFilter>>,
 ) -> Result<Response, Problem> {
     let api = client.api.clone();
     reject_filters(&uri)?;

@@ -15,7 +15,7 @@ use registry_core::{
     consensus,
     registry::{Answer, Caller, Consistency, Error, Registry},
 };
-use serde::{Deserialize, Serialize, de::IgnoredAny};
+use serde::{Deserialize, Serialize};
 
 use super::{client::Client, rest::json};
 use crate::{
@@ -24,7 +24,11 @@ use crate::{
         request::{LegacyMessage, Params, Segment},
         suspicious, url,
     },
-    http::{reply::Problem, warnings},
+    http::{
+        input::{Both, NoFields},
+        reply::Problem,
+        warnings,
+    },
 };
 
 /// An instance in a request. Every field is optional so that validation, unlike the parser, can name a missing or null
@@ -44,8 +48,8 @@ pub struct Registration {
 #[derive(Deserialize)]
 #[expect(dead_code, reason = "the values are ignored")]
 pub struct ReadOnly {
-    last_heartbeat: Option<IgnoredAny>,
-    alive: Option<IgnoredAny>,
+    last_heartbeat: Option<serde_json::Value>,
+    alive: Option<serde_json::Value>,
 }
 
 /// An instance in a response, with the eight keys of the legacy API.
@@ -74,7 +78,7 @@ pub async fn register_service(
 
 pub async fn register_service_over_rest(
     client: Client,
-    LegacyMessage((registration, _)): LegacyMessage<(Registration, ReadOnly)>,
+    LegacyMessage(Both(registration, _)): LegacyMessage<Both<Registration, ReadOnly>>,
 ) -> Result<(StatusCode, Response), Problem> {
     let spec = spec(registration, &client.api.limits).map_err(|error| client.api.problem(error))?;
     warnings::add(suspicious::values(&spec));
@@ -97,7 +101,7 @@ pub async fn send_heartbeat(
 pub async fn send_heartbeat_over_rest(
     client: Client,
     Segment(id): Segment,
-    _: Params<()>,
+    _: Params<NoFields>,
 ) -> Result<StatusCode, Problem> {
     match renew(&client.registry, id.clone()).await.map_err(|error| client.api.problem(error))? {
         true => Ok(StatusCode::OK),
@@ -116,7 +120,7 @@ pub async fn deregister_service(
 pub async fn deregister_service_over_rest(
     client: Client,
     Segment(id): Segment,
-    _: Params<()>,
+    _: Params<NoFields>,
 ) -> Result<StatusCode, Problem> {
     remove_instance(&client, id)
         .await

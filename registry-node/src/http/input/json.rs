@@ -1,4 +1,4 @@
-//! Decodes a request body and splits JSON text into fields, one level at a time.
+//! Splits a JSON body into its fields.
 
 use std::{borrow::Cow, fmt};
 
@@ -12,34 +12,6 @@ use super::{Entry, Error, Source, Value, quote};
 
 /// Characters of the body to show on each side of a syntax error.
 const EXCERPT_CHARS: usize = 20;
-
-/// Returns the text of a body without its byte order mark. Windows PowerShell writes files as UTF-16.
-pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, Error> {
-    let malformed = |why: &str| Error::Malformed(format!("the request body {why}"));
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, rest) = bytes.as_chunks::<2>();
-        let text: Result<String, _> = char::decode_utf16(pairs.iter().copied().map(unit)).collect();
-        let text = text.ok().filter(|_| rest.is_empty());
-        text.map(Cow::Owned).ok_or_else(|| malformed("is not valid UTF-16; send it as UTF-8"))
-    };
-    match bytes {
-        [0xFF, 0xFE, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [b'{', 0, ..] => utf16(bytes, u16::from_le_bytes),
-        [0, b'{', ..] => utf16(bytes, u16::from_be_bytes),
-        [0x1F, 0x8B, ..] => Err(malformed("is compressed with gzip; send it uncompressed")),
-        _ => match str::from_utf8(bytes) {
-            Ok(text) => Ok(Cow::Borrowed(text.trim_start_matches('\u{feff}'))),
-            Err(error) => {
-                let at = error.valid_up_to();
-                let byte = bytes[at];
-                Err(malformed(&format!(
-                    "has the invalid byte {byte:#04X} at offset {at}; send JSON in UTF-8"
-                )))
-            }
-        },
-    }
-}
 
 /// Appends the members of a JSON object to `entries`, including those with a repeated name.
 pub fn parse_object<'a>(text: &'a str, entries: &mut Vec<Entry<'a>>) -> Result<(), Error> {
@@ -57,12 +29,6 @@ pub fn parse_object<'a>(text: &'a str, entries: &mut Vec<Entry<'a>>) -> Result<(
     let mut parser = serde_json::Deserializer::from_str(text);
     let parsed = parser.deserialize_map(Members(entries)).and_then(|()| parser.end());
     parsed.map_err(|error| syntax_error(text, &error))
-}
-
-/// Returns the items of a JSON list.
-pub fn parse_list(text: &str) -> Result<impl Iterator<Item = Value<'_>>, Error> {
-    let items: Vec<&RawValue> = serde_json::from_str(text).map_err(|error| syntax_error(text, &error))?;
-    Ok(items.into_iter().map(value))
 }
 
 fn value(raw: &RawValue) -> Value<'_> {

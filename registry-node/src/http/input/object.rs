@@ -1,7 +1,7 @@
-//! Matches the fields of a request or a nested object to a struct, and decides what to do about the other fields.
+//! Matches the fields of a request to those of a message, and decides what to do about the other fields.
 
 use super::{
-    Context, Entry, Error, Location, Source, Value,
+    Context, Entry, Error, Source, Value,
     names::{self, Likely},
     quote,
 };
@@ -44,34 +44,34 @@ const COMMENTS: [&str; 2] = ["by", "why"];
 /// Maximum unknown fields of a request that are compared with the known ones. It bounds the time for a large body.
 const UNKNOWN_MAX: usize = 64;
 
-/// Returns whether these are the fields of a write to the key store. It ignores no field, at any depth, because that
-/// may be its condition or its value.
+/// Returns whether these are the fields of a write to the key store. It ignores no field, because that may be
+/// its condition or its value.
 fn writes_key(fields: &[&str]) -> bool {
     fields.contains(&"key") && fields.contains(&"expected_revision")
 }
 
-/// The fields of a request or of a nested object.
+/// The fields of a request.
 pub struct Object<'a> {
     entries: Vec<Entry<'a>>,
-    /// The field names of each struct that has been read from this object.
-    structs: Vec<&'static [&'static str]>,
-    pub(super) at: &'a Location<'a>,
-    pub(super) context: &'a Context,
+    /// The field names of the message.
+    fields: Vec<&'static str>,
+    context: &'a Context,
 }
 
 impl<'a> Object<'a> {
-    pub(super) fn new(entries: Vec<Entry<'a>>, at: &'a Location<'a>, context: &'a Context) -> Object<'a> {
-        Object { entries, structs: Vec::new(), at, context }
+    pub(super) fn new(
+        entries: Vec<Entry<'a>>,
+        fields: Vec<&'static str>,
+        context: &'a Context,
+    ) -> Object<'a> {
+        Object { entries, fields, context }
     }
 
-    /// Marks the entries that match a struct's `fields` as known, and returns the entry to read for each field that is
+    /// Marks the entries that match a field of the message as known, and returns the entry to read for each field that is
     /// set. Fails if a field has two conflicting values.
-    pub(super) fn select<'s>(
-        &'s mut self,
-        fields: &'static [&'static str],
-    ) -> Result<impl Iterator<Item = (&'s str, &'s Entry<'s>)>, Error> {
-        self.structs.push(fields);
-        let is_registration = self.structs.iter().any(|known| known.contains(&"url"));
+    pub(super) fn select(&mut self) -> Result<Vec<&Entry<'a>>, Error> {
+        let fields = &self.fields;
+        let is_registration = fields.contains(&"url");
         let mut chosen: Vec<(&'static str, usize)> = Vec::with_capacity(fields.len().min(self.entries.len()));
         for index in 0..self.entries.len() {
             let entry = &mut self.entries[index];
@@ -85,7 +85,7 @@ impl<'a> Object<'a> {
                 && matches!(entry.value, Value::Literal(_) | Value::List(_) | Value::Object(_))
                 && (*field == "client" || COMMENTS.contains(field))
             {
-                let name = Location::Field(self.at, &entry.name);
+                let name = entry.place();
                 self.context.warn(|| format!("{name}: is {}, not a string, and was ignored", entry.value));
                 continue;
             }
@@ -98,28 +98,26 @@ impl<'a> Object<'a> {
                 }
             }
         }
-        let entries: &'s [Entry<'s>] = &self.entries;
-        Ok(chosen.into_iter().map(move |(field, index)| (field, &entries[index])))
+        Ok(chosen.into_iter().map(|(_, index)| &self.entries[index]).collect())
     }
 
-    /// Warns about each field that no struct has read. Fails instead if ignoring the field could change the result.
+    /// Warns about each field that the message lacks. Fails instead if ignoring the field could change the result.
     pub fn check_unknown_fields(&self) -> Result<(), Error> {
         let unknown = self.entries.iter().filter(|entry| !entry.known && entry.source != Source::Path);
-        let strict = matches!(self.at, Location::Root) && !self.context.legacy;
+        let fields = &self.fields;
         for entry in unknown.take(UNKNOWN_MAX) {
-            let fields = self.structs.concat();
-            if strict && !matches!(entry.value, Value::Null) {
-                self.check_ignorable(entry, &fields)?;
+            if !self.context.legacy && !matches!(entry.value, Value::Null) {
+                self.check_ignorable(entry, fields)?;
             }
-            if writes_key(&fields) && !matches!(entry.value, Value::Null) {
-                let hint = names::likely(&entry.name, &fields).map(|likely| suggestion(entry, likely));
+            if writes_key(fields) && !matches!(entry.value, Value::Null) {
+                let hint = names::likely(&entry.name, fields).map(|likely| suggestion(entry, likely));
                 let usage = r#"send a value as {"value":"BASE64"}, and further conditions as a transaction"#;
                 let why = format!("is not a field of this write; {}", hint.as_deref().unwrap_or(usage));
-                return Err(Error::Invalid { field: Location::Field(self.at, &entry.name).to_string(), why });
+                return Err(Error::Invalid { field: entry.place(), why });
             }
             self.context.warn(|| {
-                let name = Location::Field(self.at, &entry.name);
-                let likely = names::likely(&entry.name, &fields);
+                let name = entry.place();
+                let likely = names::likely(&entry.name, fields);
                 let hint = likely.map(|likely| format!("; {}", suggestion(entry, likely)));
                 format!("{name}: unknown {} was ignored{}", noun(entry), hint.unwrap_or_default())
             });
@@ -129,8 +127,7 @@ impl<'a> Object<'a> {
 
     fn check_ignorable(&self, entry: &Entry<'_>, fields: &[&'static str]) -> Result<(), Error> {
         let has = |field: &str| fields.iter().any(|known| names::same(known, field));
-        let invalid =
-            |why| Err(Error::Invalid { field: Location::Field(self.at, &entry.name).to_string(), why });
+        let invalid = |why| Err(Error::Invalid { field: entry.place(), why });
         let likely = names::likely(&entry.name, fields);
 
         let read_conditions = READ_CONDITIONS.iter().filter(|_| entry.source == Source::Query);
@@ -179,7 +176,7 @@ impl<'a> Object<'a> {
         if first.value.text() == second.value.text() {
             return Ok(false);
         }
-        let name = Location::Field(self.at, &second.name);
+        let name = second.place();
         // The original registry knows only the exact name, and ignores the other spelling.
         if self.context.legacy
             && first.source == second.source
@@ -203,7 +200,7 @@ impl<'a> Object<'a> {
             false => format!("{} as {} in the {}", entry.value, entry.name, entry.source.name()),
         };
         let why = format!("is {} and {}; send only one value", describe(first), describe(second));
-        Err(Error::Invalid { field: name.to_string(), why })
+        Err(Error::Invalid { field: name, why })
     }
 }
 
