@@ -24,7 +24,7 @@ mod tests;
 
 /// A value of the `strategy` key. The legacy balancer had round robin, least connections and sticky sessions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize, clap::ValueEnum)]
-#[serde(rename_all = "snake_case")]
+#[serde(remote = "Self", rename_all = "snake_case")]
 #[value(rename_all = "snake_case")]
 pub enum Strategy {
     /// Each endpoint in turn, by weight.
@@ -44,6 +44,8 @@ pub enum Strategy {
     /// Each endpoint in turn, avoiding those that are busier, slower or fail more than the others.
     Adaptive,
 }
+
+flux_config::any_case!(Strategy);
 
 impl Strategy {
     /// The name in configuration and metrics.

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use flux_config::yaml::List;
 use flux_routes::Host;
 use serde::Deserialize;
 
@@ -49,7 +50,7 @@ pub struct AcmeFile {
     /// The contact address of a new account. Default: none.
     email: Option<String>,
     /// List of the names and wildcards that may get certificates. Default: every host of a route.
-    hosts: Option<Vec<String>>,
+    hosts: Option<List<String>>,
     /// `https` URL of the authority's ACME directory. Default: `https://acme-v02.api.letsencrypt.org/directory`.
     directory: Option<String>,
     /// CA certificates that verify `directory`. Default: the system's.
@@ -60,7 +61,7 @@ pub struct AcmeFile {
     external_account: Option<ExternalAccount>,
     /// The program that [publishes DNS challenges](certificates.md#wildcards), or a list of it and its first arguments.
     /// Default: none.
-    dns_hook: Option<Vec<String>>,
+    dns_hook: Option<List<String>>,
     /// Checks that a name [reaches a balancer](certificates.md#orders) before ordering. Default: `true`.
     precheck: Option<bool>,
 }
@@ -117,10 +118,10 @@ pub(super) fn resolve(
         external_account: keys
             .external_account
             .map(|account| ExternalAccount { key_file: path(account.key_file), id: account.id }),
-        hosts: keys.hosts.map(hosts).transpose()?,
+        hosts: keys.hosts.map(|list| hosts(list.into())).transpose()?,
         seal_key_file: path(seal_key_file),
         profile: keys.profile,
-        dns_hook: keys.dns_hook.map(|words| hook(words, origin)).transpose()?,
+        dns_hook: keys.dns_hook.map(|words| hook(words.into(), origin)).transpose()?,
         precheck: keys.precheck.unwrap_or(true),
     }))
 }

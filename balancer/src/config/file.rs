@@ -17,7 +17,7 @@ use super::error::Error;
 use super::policies::PolicyFile;
 use super::request_buffering::RequestBufferingFile;
 use super::values::{GoDuration, HashKey, LogFormatName, ProbeKind, ProtocolName, RegistryType};
-use super::yaml::{self, Spanned};
+use super::yaml::{self, List, Spanned};
 use crate::picker::Strategy;
 
 /// The contents of the file. The first seven keys are those of the legacy Go balancer, and must keep their names.
@@ -31,7 +31,7 @@ pub struct File {
     /// Registry nodes: one URL, a list, or a comma-separated string. Paths are ignored. gRPC targets such as
     /// `dns:///host:9091` are accepted, except `unix`. Use `https` for TLS. Default: `http://127.0.0.1:8081`.
     #[serde(rename = "serviceRegistryURL")]
-    pub service_registry_url: Option<Vec<String>>,
+    pub service_registry_url: Option<List<String>>,
     /// `http` or `grpc`, in any case. Accepted for compatibility; the balancer selects the protocol itself. Default:
     /// none.
     pub service_registry_type: Option<RegistryType>,
@@ -45,7 +45,7 @@ pub struct File {
     /// IP address of the listener on `port`. Default: `0.0.0.0`.
     pub host: Option<IpAddr>,
     /// A list of [listeners](#listeners). Cannot be combined with `port` or `host`. Default: none.
-    pub listeners: Option<Vec<super::listeners::ListenerFile>>,
+    pub listeners: Option<List<super::listeners::ListenerFile>>,
     /// [Settings](#acme) for [automatic certificates](certificates.md). Default: none.
     pub acme: Option<super::acme::AcmeFile>,
     /// Address of the [admin API](balancer.md#admin-api). Default: `127.0.0.1:8060`.
@@ -66,7 +66,7 @@ pub struct File {
     /// Consecutive failures that remove an endpoint. A refused connection removes it at once. Default: `3`.
     pub health_check_fall: Option<u32>,
     /// List of statuses that pass. Default: `[200]`.
-    pub healthy_statuses: Option<Vec<u16>>,
+    pub healthy_statuses: Option<List<u16>>,
     /// Total time to receive a request's headers. Default: `10s`.
     pub header_timeout: Option<GoDuration>,
     /// Idle time between requests on a client connection. Default: `60s`.
@@ -114,7 +114,7 @@ pub struct File {
     /// Default: 150; 0 for sessions.
     pub hash_balance_factor: Option<u32>,
     /// Signs session cookies. At least 16 bytes, or a list of such secrets. May contain `${NAME}`. Default: none.
-    pub sticky_secret: Option<Vec<String>>,
+    pub sticky_secret: Option<List<String>>,
     /// A draining instance [keeps its sticky sessions](load-balancing.md#sessions-on-a-draining-instance) and gets no
     /// new ones. Default: `false`.
     pub sticky_while_draining: Option<bool>,
@@ -122,7 +122,7 @@ pub struct File {
     pub sticky_drain_idle_timeout: Option<GoDuration>,
     /// DNS servers for [host names](proxy.md#host-names) and for `acme`, as `IP` or `IP:PORT`. They replace those of the system.
     /// Default: none.
-    pub name_servers: Option<Vec<String>>,
+    pub name_servers: Option<List<String>>,
     /// This balancer's zone. Endpoints in it are preferred. Default: none.
     pub zone: Option<String>,
     /// Percentage of the zone's weight that must be healthy to keep all traffic local. Default: `70`.
@@ -147,7 +147,7 @@ pub struct File {
     /// Enables [tracing](#tracing). Default: none.
     pub tracing: Option<Tracing>,
     /// Addresses and CIDR ranges of the [proxies](proxy.md#trusted-proxies) that may name the client. Default: `[]`.
-    pub trusted_proxies: Option<Vec<crate::cidr::AddressRange>>,
+    pub trusted_proxies: Option<List<crate::cidr::AddressRange>>,
     /// The header in which `trustedProxies` name the client. Default: `x-forwarded-for`.
     pub client_ip_header: Option<String>,
     /// Adds [`Via`](proxy.md#via) to requests and responses. Default: `false`.
@@ -160,6 +160,7 @@ pub struct File {
     /// backends](proxy.md#http2-backends). Default: none.
     pub protocols: Option<BTreeMap<String, ProtocolName>>,
     /// A list of [routes](routes.md). Default: [the stored routes and a default pool](routes.md#without-routes-in-the-file).
+    #[serde(deserialize_with = "yaml::spanned_list")]
     pub routes: Option<Vec<Spanned<RouteFile>>>,
     /// Serves the [routes that services store](routes.md#stored-routes) in the registry. Default: on, unless the file has
     /// `routes` or `tagRoutes`.
@@ -182,7 +183,7 @@ pub struct File {
     /// Private key of `registryCertFile`. Default: none.
     pub registry_key_file: Option<PathBuf>,
     /// Addresses and CIDR ranges that instances may have. Without it, all are allowed. Default: none.
-    pub upstream_networks: Option<Vec<crate::cidr::AddressRange>>,
+    pub upstream_networks: Option<List<crate::cidr::AddressRange>>,
     /// [Settings](#upstreamtls) for `https` instances. Default: none.
     pub upstream_tls: Option<UpstreamTlsFile>,
     /// Maps names to [access policies](policies.md), which routes refer to. Default: none.

@@ -16,7 +16,7 @@ pub fn resolve(file: &File, name: &str) -> Result<Forwarding, Error> {
         )));
     }
     Ok(Forwarding {
-        trusted: TrustedProxies { ranges: file.trusted_proxies.clone().unwrap_or_default(), header },
+        trusted: TrustedProxies { ranges: file.trusted_proxies.clone().unwrap_or_default().into(), header },
         via: file.via.unwrap_or_default().then(|| pseudonym(name)),
     })
 }

@@ -164,28 +164,28 @@ fn common_mistakes_are_explained() {
             "stickySecret: ${BALANCER_TEST_UNSET}",
         ],
         expect![[r#"
-            c.yaml:1:1: a key must be followed by a colon and a space; write "port: 8085"
+            c.yaml:1:1: expected a block of keys, not "port:8085"; a key must be followed by a colon and a space; write "port: 8085"
             c.yaml:1:1: a key must be followed by a colon and a space; write "port: 8085"
             c.yaml:2:1: a key must be followed by a colon and a space; write "port: 8085"
             c.yaml:2:1: a key must be followed by a colon and a space; write "port: 8085"
-            c.yaml:2:3: routes: expected a block with keys such as name, match, service, not "service:a"; a key must be followed by a colon and a space; write "service: a"
-            c.yaml:1:1: routes has no value; give it one, indent the lines that belong to it, or remove it
+            c.yaml:2:3: routes: expected a block of keys, not "service:a"; a key must be followed by a colon and a space; write "service: a"
+            c.yaml:2:1: a list entry needs a space after the dash; write "- service"
             c.yaml:1:11: a key must be followed by a colon and a space; write "service: a"
-            c.yaml:4:5: routes.match: expected a block with keys such as host, path, method, not "path:/a"; a key must be followed by a colon and a space; write "path: /a"
+            c.yaml:4:5: routes.match: expected a block of keys, not "path:/a"; a key must be followed by a colon and a space; write "path: /a"
             c.yaml:2:12: invalid YAML in "- service: *": YAML reads * and & as the start of an alias or anchor; use quotes, as in service: "*", or define the anchor first
             c.yaml:3:18: invalid YAML in "match: { host: *.example.com }": YAML reads * and & as the start of an alias or anchor; use quotes, as in host: "*.example.com", or define the anchor first
-            c.yaml:2:32: routes.split.weight: expected an integer of 0 or more, not "90%"; write 90 without the percent sign
-            c.yaml:2:32: routes.split.weight: expected an integer of 0 or more, not "0.5"; write only digits
+            c.yaml:2:32: routes.split.weight: expected an integer from 0 to 4294967295, not "90%"; write it without the percent sign
+            c.yaml:2:32: routes.split.weight: expected an integer from 0 to 4294967295, not "0.5"
             c.yaml:3:34: routes.mirror.percent: expected a number such as 5 or 0.25, without a unit or percent sign, not "5%"
             c.yaml:2:2: invalid YAML in "- service: a": YAML does not allow tabs for indentation; use spaces
             c.yaml:3:4: invalid YAML in "name: b": check the indentation: the keys of a block must start in the same column, and each must be followed by a colon and a space
             c.yaml:3:27: invalid YAML in "match: { path: { regex: \"/\\d+\" } }": a backslash starts an escape in double quotes; use single quotes, as in '\d+'
             c.yaml:3:25: invalid YAML in "match: { path: /users/{id} }": a comma or bracket is missing or misplaced; inside { } and [ ], put values that contain commas or brackets in quotes
-            c.yaml:3:3: duplicate key "service", first used on line 2; remove one, or add the - that starts a new list entry
+            c.yaml:3:3: duplicate key "service"; remove one, or add the - that starts a new list entry
             c.yaml:3:2: routes has no value; give it one, indent the lines that belong to it, or remove it
-            c.yaml:3:14: routes.rateLimit: expected a block with keys such as requests, per, burst, not "100"
+            c.yaml:3:14: routes.rateLimit: expected a block of keys, not "100"
             c.yaml:2:16: invalid YAML in "- address: [::]:8080": an IPv6 address in brackets needs quotes, as in "[::]:8080"
-            c.yaml:3:8: listeners.tls: expected a block with keys such as certificates, auto, minVersion, not "true"
+            c.yaml:3:8: listeners.tls: expected a block of keys, not "true"
             c.yaml:1:8: admin: expected an IP address with a port, such as 127.0.0.1:8060, not "localhost:8060"
             c.yaml:1:7: invalid YAML in "name: 'a": a quote on this line or above is not closed
             c.yaml:1:8: a key must be a name; put a value that starts with { or [ in quotes, and replace any template placeholder
@@ -194,13 +194,13 @@ fn common_mistakes_are_explained() {
             c.yaml:1:12: the tag "!env" is not supported; put a value that starts with ! in quotes
             name: the client name must be 1 to 200 bytes long
             c.yaml:1:7: port: expected an integer from 0 to 65535, not "${PORT}"; environment variables are expanded only in stickySecret, registryToken and tracing.headers
-            c.yaml:1:7: port: "010" has a leading zero; write 10
+            c.yaml:1:7: port: expected an integer from 0 to 65535, not "010"; write it without a leading zero
             c.yaml:1:10: ioUring: expected true or false, not "maybe"
-            c.yaml:2:3: hashOn must be clientIp, header:NAME or cookie:NAME, with no space after the colon
-            c.yaml:1:18: healthyStatuses: expected an integer from 0 to 65535, not "200, 204"; write numbers without separators, and a list as [1, 2]
+            c.yaml:2:11: hashOn must be clientIp, header:NAME or cookie:NAME, with no space after the colon
+            c.yaml:1:18: healthyStatuses: expected an integer from 0 to 65535, not "200, 204"
             c.yaml:1:13: drainGrace: duration "30" has no unit; write it like 30s or 30ms
             c.yaml:3:1: a second YAML document starts here; remove the --- or ... line above
-            c.yaml:1:1: expected a block with keys such as port, strategy, serviceRegistryURL, not a list
+            c.yaml:1:1: expected a block of keys, not a list
             c.yaml:1:15: invalid YAML near a secret; check the indentation, and put the secret in single quotes
             c.yaml:1:1: a key must be followed by a colon and a space; write "stickySecret: VALUE"
             stickySecret: the environment variable BALANCER_TEST_UNSET is unset or empty; set it

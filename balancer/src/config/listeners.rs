@@ -3,6 +3,7 @@
 use std::net::{Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 
+use flux_config::yaml::List;
 use flux_input::network;
 use serde::Deserialize;
 
@@ -145,17 +146,17 @@ pub struct ListenerFile {
     proxy_protocol: bool,
     /// List of addresses and CIDR ranges that may connect and send that header. Default: required with `proxyProtocol`,
     /// unless `address` is loopback.
-    proxy_protocol_from: Option<Vec<AddressRange>>,
+    proxy_protocol_from: Option<List<AddressRange>>,
     /// Forwards every connection to one service, [as TCP](tcp.md). Default: none.
     tcp: Option<TcpFile>,
     /// List of server names whose TLS connections are [passed through](tcp.md#server-names). Default: none.
-    passthrough: Option<Vec<TcpFile>>,
+    passthrough: Option<List<TcpFile>>,
     /// Serves only [internal services](internal-services.md), and none of the routes. Default: `false`.
     #[serde(default)]
     pub(super) internal: bool,
     /// List of addresses and CIDR ranges that may connect to an internal listener. Default: the private ranges, but required
     /// unless `address` is loopback or private.
-    allow: Option<Vec<AddressRange>>,
+    allow: Option<List<AddressRange>>,
 }
 
 #[derive(Deserialize, Debug)]
@@ -164,7 +165,7 @@ struct TlsFile {
     /// List of certificates, selected by SNI and by the key types that the client supports. The first is the default.
     /// Default: required without `auto`.
     #[serde(default)]
-    certificates: Vec<Certificate>,
+    certificates: List<Certificate>,
     /// Serves [automatic certificates](certificates.md) for the names that `certificates` does not cover. Requires
     /// `acme`. Default: `false`.
     #[serde(default)]
@@ -297,7 +298,7 @@ fn listener(keys: ListenerFile, tcp_routes: &mut Vec<String>) -> Result<Listener
                         proxyProtocolFrom";
             return Err(Error::Value(format!("listeners: {address}: {what}")));
         }
-        (true, Some(from)) => Some(TrustedPeers::Only(from)),
+        (true, Some(from)) => Some(TrustedPeers::Only(from.into())),
         (false, None) => None,
         (false, Some(_)) => {
             let what = "proxyProtocolFrom requires proxyProtocol: true";
@@ -305,7 +306,7 @@ fn listener(keys: ListenerFile, tcp_routes: &mut Vec<String>) -> Result<Listener
         }
     };
     let tls = keys.tls.map(|tls| Tls {
-        certificates: tls.certificates,
+        certificates: tls.certificates.into(),
         auto: tls.auto,
         allow_tls12: tls.min_version == Version::V1_2,
     });
@@ -319,7 +320,7 @@ fn listener(keys: ListenerFile, tcp_routes: &mut Vec<String>) -> Result<Listener
             "listeners: {address}: redirectToHttps cannot be combined with tls; move it to the plain listener"
         )));
     }
-    let tcp = tcp::resolve(address, (keys.tcp, keys.passthrough), tls.is_some(), tcp_routes)
+    let tcp = tcp::resolve(address, (keys.tcp, keys.passthrough.map(Vec::from)), tls.is_some(), tcp_routes)
         .map_err(|why| Error::Value(format!("listeners: {address}: {why}")))?;
     if keys.redirect_to_https && tcp.iter().next().is_some() {
         return Err(Error::Value(format!(
@@ -337,7 +338,9 @@ fn listener(keys: ListenerFile, tcp_routes: &mut Vec<String>) -> Result<Listener
     let why = match (keys.internal, keys.allow) {
         (false, None) => return Ok(public),
         (false, Some(_)) => "allow requires internal: true; to restrict a route, give it a policy",
-        (true, allow) if public == Listener::plain(address) => return Listener::internal(address, allow),
+        (true, allow) if public == Listener::plain(address) => {
+            return Listener::internal(address, allow.map(Vec::from));
+        }
         (true, _) => "internal can be combined only with allow; move the other keys to another listener",
     };
     Err(Error::Value(format!("listeners: {address}: {why}")))

@@ -13,7 +13,7 @@ use serde::Deserialize;
 use super::error::Error;
 use super::paths;
 use super::values::GoDuration;
-use super::yaml::{Problem, Spanned};
+use super::yaml::{List, Problem, Spanned};
 use crate::cidr::AddressRange;
 use crate::policy::{BasicAuth, ForwardAuth, Policy, UsersFile};
 
@@ -25,9 +25,9 @@ const NAME_BYTES_MAX: usize = 128;
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct PolicyFile {
     /// Addresses and CIDR ranges of the clients that are admitted. Others get 403. Default: any address.
-    allow: Option<Vec<AddressRange>>,
+    allow: Option<List<AddressRange>>,
     /// Addresses and CIDR ranges that get 403, even if `allow` has them. Default: none.
-    deny: Option<Vec<AddressRange>>,
+    deny: Option<List<AddressRange>>,
     /// Requires a [name and password](#policiesbasicauth). Default: none.
     basic_auth: Option<BasicAuthFile>,
     /// [Asks another service](#policiesforwardauth) about each request. Default: none.
@@ -37,11 +37,13 @@ pub struct PolicyFile {
 }
 
 #[derive(Deserialize, Debug, PartialEq, Eq)]
-#[serde(rename_all = "snake_case")]
+#[serde(remote = "Self", rename_all = "snake_case")]
 enum Satisfy {
     All,
     Any,
 }
+
+flux_config::any_case!(Satisfy);
 
 #[derive(Deserialize, Debug)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
@@ -60,7 +62,7 @@ struct ForwardAuthFile {
     /// Path to request there, with an optional query. Default: required.
     path: String,
     /// Headers to copy from a 2xx response to the request. The client's own are always removed. Default: none.
-    copy_headers: Option<Vec<String>>,
+    copy_headers: Option<List<String>>,
     /// Time limit for the response, including up to three attempts. Default: `5s`.
     timeout: Option<GoDuration>,
 }
@@ -103,8 +105,8 @@ fn policy(name: &str, file: &PolicyFile, origin: &str) -> Result<Policy, String>
     Ok(Policy {
         satisfy_any,
         name: name.into(),
-        allow: file.allow.clone(),
-        deny: file.deny.clone().unwrap_or_default(),
+        allow: file.allow.clone().map(Vec::from),
+        deny: file.deny.clone().unwrap_or_default().into(),
         basic_auth: file.basic_auth.as_ref().map(|keys| basic_auth(name, keys, origin)).transpose()?,
         forward_auth: file.forward_auth.as_ref().map(forward_auth).transpose()?,
     })

@@ -83,7 +83,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
             };
             return Err(Error::Value(what.into()));
         }
-        Some(keys) => listeners::resolve(keys, &file.origin, &mut warnings)?,
+        Some(keys) => listeners::resolve(keys.into(), &file.origin, &mut warnings)?,
         None => {
             let host = host.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
             vec![Listener::plain(SocketAddr::new(host, port.unwrap_or(8080)))]
@@ -109,7 +109,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     let acme = super::acme::resolve(file.acme, &listeners, &file.origin, &mut warnings)?;
     let admin = flags.admin.or(file.admin).unwrap_or(SocketAddr::from(([127, 0, 0, 1], 8060)));
     listeners::check_conflicts(&listeners, admin)?;
-    let urls = flags.registry.or(file.service_registry_url);
+    let urls = flags.registry.or(file.service_registry_url.map(Vec::from));
     let urls = urls.unwrap_or_else(|| vec!["127.0.0.1:8081".to_owned()]);
     let scheme_default = if credentials.has_tls_files() { "https" } else { "http" };
     let registry = registry::urls(&urls, scheme_default, &mut warnings)?;
@@ -162,7 +162,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         upgrade_timeout: span("upgradeTimeout", file.upgrade_timeout, Duration::from_secs(30))?,
         probe_timeout: span("healthCheckTimeout", file.health_check_timeout, Duration::from_secs(2))?,
         probe_method: file.health_check_type.map_or(Probe::Http, |kind| kind.0),
-        probe_statuses: statuses(file.healthy_statuses.unwrap_or_else(|| vec![200]))?,
+        probe_statuses: statuses(file.healthy_statuses.map_or_else(|| vec![200], Vec::from))?,
         health: state::Policy {
             interval: span("healthCheckInterval", file.health_check_interval, health.interval)?,
             health_path: health_path(file.backend_health_path.unwrap_or(health.health_path.clone()))?,

@@ -4,7 +4,7 @@ use flux_routes::Host;
 use flux_routes::tags::Format;
 use serde::Deserialize;
 
-use super::yaml::{Problem, Spanned};
+use super::yaml::{List, Problem, Spanned};
 use crate::route::{Defaults, Sources};
 
 /// `tagRoutes`.
@@ -12,12 +12,12 @@ use crate::route::{Defaults, Sources};
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct TagRoutesFile {
     /// Any of `traefik` and `fabio`. Default: required.
-    formats: Spanned<Vec<Format>>,
+    formats: Spanned<List<Format>>,
     /// The hosts that tags may use, such as `"*.example.com"`. `"*"` allows every host, and routes without one.
     /// Default: required.
-    hosts: Spanned<Vec<String>>,
+    hosts: Spanned<List<String>>,
     /// The entry points of Traefik that this balancer replaces. It skips routers that name only others. Default: all.
-    entry_points: Option<Spanned<Vec<String>>>,
+    entry_points: Option<Spanned<List<String>>>,
 }
 
 /// Returns the settings for routes from the registry, or `None` if it is not a source.
@@ -42,9 +42,9 @@ pub fn resolve(
     Ok(Some(sources))
 }
 
-fn non_empty<T: Clone>(key: &str, list: &Spanned<Vec<T>>) -> Result<Vec<T>, Problem> {
+fn non_empty<T: Clone>(key: &str, list: &Spanned<List<T>>) -> Result<Vec<T>, Problem> {
     match list.value.is_empty() {
         true => Err(Problem::new(list.referenced, format!("tagRoutes.{key} is empty; list at least one"))),
-        false => Ok(list.value.clone()),
+        false => Ok(list.value.to_vec()),
     }
 }

@@ -111,7 +111,7 @@ pub fn networks(file: &File, warnings: &mut Vec<String>) -> Result<AllowedNetwor
         )));
     }
     warnings.extend(ranges.iter().filter_map(|range| range.host_bits_warning("upstreamNetworks")));
-    Ok(AllowedNetworks::only(ranges.clone()))
+    Ok(AllowedNetworks::only(ranges.to_vec()))
 }
 
 pub fn upstream_tls(keys: UpstreamTlsFile, origin: &str) -> Result<TlsSettings, Error> {

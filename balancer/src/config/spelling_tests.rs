@@ -1,6 +1,7 @@
 //! A seeded property test: however a configuration is spelt, the reader returns the same settings or an error.
 
 use fastrand::Rng;
+use flux_input::file::text_lossy;
 
 use super::parse;
 
@@ -18,8 +19,8 @@ use Item::{Block, List, Text, Word};
 
 /// Generates a configuration with text that YAML would otherwise read as numbers, booleans or syntax.
 fn settings(rng: &mut Rng) -> Item {
-    const TEXTS: [&str; 12] =
-        ["v1", "1.10", "007", "no", "True", "1e3", "0x1F", "null", "a: b", "a #b", "*", "it's"];
+    const TEXTS: [&str; 13] =
+        ["v1", "1.10", "007", "no", "True", "1e3", "12e4567", "0x1F", "null", "a: b", "a #b", "*", "it's"];
     let mut text = || Text(TEXTS[rng.usize(..TEXTS.len())]);
     let mut route = |path| {
         let conditions = vec![
@@ -133,7 +134,7 @@ fn spell(item: &Item, seed: u64, is_careless: bool) -> String {
 fn spelling_never_changes_the_settings() {
     for seed in 0..40 {
         let item = settings(&mut Rng::with_seed(seed));
-        let read = |text: &str| parse("c.yaml", text).map(|file| format!("{file:?}"));
+        let read = |text: &str| parse("c.yaml", &text_lossy(text.as_bytes())).map(|file| format!("{file:?}"));
         let first = spell(&item, 1000 + seed, false);
         let want = read(&first).unwrap_or_else(|error| panic!("{error} in\n{first}"));
         for variant in 0..8 {

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use flux_config::yaml::List;
 use flux_routes::Host;
 use serde::Deserialize;
 
@@ -15,7 +16,7 @@ use crate::route::tcp::{IDLE_TIMEOUT, OnRemoval, TcpTarget, TcpTargets};
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct TcpFile {
     /// Only in `passthrough`, where it is required: a server name, `"*.example.com"`, or a list of them. Default: none.
-    sni: Option<Vec<String>>,
+    sni: Option<List<String>>,
     /// Service that gets the connections. Default: required.
     service: String,
     /// Restricts `service` to instances of this version. Default: any.

@@ -128,7 +128,7 @@ fn errors_name_problem_and_position() {
     );
     refused(
         "port: 99999\n",
-        expect!["config.yaml:1:7: port: expected an integer from 0 to 65535, not 99999"],
+        expect![[r#"config.yaml:1:7: port: expected an integer from 0 to 65535, not "99999""#]],
     );
     refused(
         "healthCheckInterval: 5\n",

@@ -89,7 +89,7 @@ impl Features {
             .as_ref()
             .map(|dir| self.page_directories.get(dir).cloned().ok_or(unknown))
             .transpose()?;
-        Ok(Some(Arc::new(ErrorPages { directory, backend_statuses: keys.backend_statuses.clone() })))
+        Ok(Some(Arc::new(ErrorPages { directory, backend_statuses: keys.backend_statuses.to_vec() })))
     }
 
     /// Returns the policy called `name`.

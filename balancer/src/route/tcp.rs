@@ -15,7 +15,7 @@ use crate::picker::{Settings, Strategy};
 
 /// What happens to the connections of an instance that its route no longer selects.
 #[derive(Deserialize, Clone, Copy, Debug, Default, PartialEq, Eq)]
-#[serde(rename_all = "snake_case")]
+#[serde(remote = "Self", rename_all = "snake_case")]
 pub enum OnRemoval {
     /// They continue.
     Drain,
@@ -27,6 +27,8 @@ pub enum OnRemoval {
     #[serde(skip)]
     CloseIfTagged,
 }
+
+flux_config::any_case!(OnRemoval);
 
 /// Starts the name of the route of an internal service's TCP port. The service follows.
 const PORT_ROUTE: &str = "tcp-port:";

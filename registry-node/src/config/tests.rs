@@ -64,7 +64,7 @@ fn errors_give_the_position_and_the_fix() {
         node.yaml:1:1: unknown key "tls"; keys are not nested, so write "tlsCert" without indentation
         node.yaml:1:1: unknown key "limits"; keys are not nested, so write "connectionsMax" without indentation
         node.yaml:2:14: heartbeatMs: invalid value "1h": expected 10 to 600000 milliseconds
-        node.yaml:2:1: duplicate key "id", first used on line 1; remove one, or add the - that starts a new list entry
+        node.yaml:2:1: duplicate key "id"; remove one, or add the - that starts a new list entry
         node.yaml:1:1: dir: has no value; give it one, or remove it
         node.yaml:1:6: dir: variables are not expanded; remove the key and set its REGISTRY_ variable instead
         node.yaml:1:7: rest: expected one value, not a list; put a value that starts with [ in quotes

@@ -4,7 +4,7 @@ use std::fmt::Display;
 use std::num::NonZeroU32;
 use std::time::Duration;
 
-use flux_config::yaml::{Location, Problem, Spanned};
+use flux_config::yaml::{List, Location, Problem, Spanned};
 use http::{HeaderName, HeaderValue, StatusCode};
 
 use crate::rewrite::DirectResponse;
@@ -225,7 +225,7 @@ fn selector(service: &Spanned<String>, version: Option<&Spanned<String>>) -> Res
     })
 }
 
-fn split(shares: &Spanned<Vec<ShareFile>>) -> Result<Vec<(Selector, u32)>, Problem> {
+fn split(shares: &Spanned<List<ShareFile>>) -> Result<Vec<(Selector, u32)>, Problem> {
     let mut targets = Vec::new();
     if shares.value.is_empty() {
         return fail(shares.referenced, "split is empty; list at least one service");

@@ -3,9 +3,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-use flux_config::yaml::{self, ByteSize};
-use serde::de::value::MapAccessDeserializer;
-use serde::de::{Error, MapAccess, Visitor};
+use flux_config::yaml::{self, ByteSize, List, TextOrBlock};
+use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
 /// The media types that are compressed by default. WOFF fonts and most images are compressed already.
@@ -29,13 +28,15 @@ const TYPES: [&str; 15] = [
 
 /// A content coding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "lowercase")]
+#[serde(remote = "Self", rename_all = "lowercase")]
 pub enum Encoding {
     /// RFC 8878.
     Zstd,
     /// RFC 1952.
     Gzip,
 }
+
+flux_config::any_case!(Encoding);
 
 impl Encoding {
     /// Returns the name in headers and in the configuration.
@@ -98,18 +99,18 @@ impl fmt::Display for Compression {
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct CompressKeys {
     /// Any of `zstd` and `gzip`. The first wins if the client likes both equally. Default: `[zstd, gzip]`.
-    encodings: Option<Vec<Encoding>>,
+    encodings: Option<List<Encoding>>,
     /// Responses that are known to be shorter are not compressed. Default: `1024`.
     min_bytes: Option<ByteSize>,
     /// Media types, such as `text/html`, `text/*` or `application/*+json`. Default: [text types](#what-is-compressed).
-    types: Option<Vec<String>>,
+    types: Option<List<String>>,
 }
 
 impl CompressKeys {
     fn validate(self) -> Result<Compression, String> {
         let defaults = Compression::default();
-        let encodings = self.encodings.unwrap_or(defaults.encodings);
-        let types = self.types.unwrap_or(defaults.types);
+        let encodings = self.encodings.map_or(defaults.encodings, Vec::from);
+        let types = self.types.map_or(defaults.types, Vec::from);
         if encodings.is_empty() || types.is_empty() {
             return Err(
                 "encodings and types cannot be empty; to compress nothing, write compress: false".into()
@@ -144,32 +145,15 @@ fn media_type(text: &str) -> Result<String, String> {
 
 impl<'de> Deserialize<'de> for Compression {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Compression, D::Error> {
-        struct CompressVisitor;
-
-        impl<'de> Visitor<'de> for CompressVisitor {
-            type Value = Compression;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("true, false, or a block with encodings, minBytes or types")
-            }
-
-            fn visit_str<E: Error>(self, text: &str) -> Result<Compression, E> {
-                match yaml::boolean(text) {
-                    Ok(true) => Ok(Compression::default()),
-                    Ok(false) => Ok(Compression { encodings: Vec::new(), ..Compression::default() }),
-                    Err(why) => {
-                        Err(E::custom(format!("{why}; to choose codings, write {{ encodings: [gzip] }}")))
-                    }
+        match TextOrBlock::read(deserializer, "true, false, or a block with encodings, minBytes or types")? {
+            TextOrBlock::Text(text) => match yaml::boolean(&text) {
+                Ok(true) => Ok(Compression::default()),
+                Ok(false) => Ok(Compression { encodings: Vec::new(), ..Compression::default() }),
+                Err(why) => {
+                    Err(Error::custom(format!("{why}; to choose codings, write {{ encodings: [gzip] }}")))
                 }
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<Compression, A::Error> {
-                CompressKeys::deserialize(MapAccessDeserializer::new(map))?
-                    .validate()
-                    .map_err(A::Error::custom)
-            }
+            },
+            TextOrBlock::Block(keys) => CompressKeys::validate(keys).map_err(Error::custom),
         }
-
-        deserializer.deserialize_str(CompressVisitor)
     }
 }

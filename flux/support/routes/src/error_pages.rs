@@ -1,11 +1,9 @@
 //! The `errorPages` key, which a route and the balancer's file both have.
 
-use std::fmt;
 use std::path::PathBuf;
 
-use flux_config::yaml;
-use serde::de::value::MapAccessDeserializer;
-use serde::de::{Error, MapAccess, Visitor};
+use flux_config::yaml::{self, List, TextOrBlock};
+use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
 /// A value of `errorPages`.
@@ -35,41 +33,25 @@ pub struct ErrorPagesKeys {
     pub dir: Option<PathBuf>,
     /// Statuses, from 400 to 599, for which a backend's own response is replaced too. Default: none.
     #[serde(default)]
-    pub backend_statuses: Vec<u16>,
+    pub backend_statuses: List<u16>,
 }
 
 impl<'de> Deserialize<'de> for ErrorPagesFile {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ErrorPagesFile, D::Error> {
-        struct PagesVisitor;
-
-        impl<'de> Visitor<'de> for PagesVisitor {
-            type Value = ErrorPagesFile;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a directory, true, false, or a block with dir or backendStatuses")
+        let expected = "a directory, true, false, or a block with dir or backendStatuses";
+        let keys = match TextOrBlock::read(deserializer, expected)? {
+            TextOrBlock::Text(text) => match yaml::boolean(&text) {
+                Ok(false) => return Ok(ErrorPagesFile::Off),
+                Ok(true) => ErrorPagesKeys::default(),
+                Err(_) => ErrorPagesKeys { dir: Some(text.into()), ..ErrorPagesKeys::default() },
+            },
+            TextOrBlock::Block(keys) => keys,
+        };
+        match keys.backend_statuses.iter().find(|status| !(400..600).contains(*status)) {
+            Some(status) => {
+                Err(Error::custom(format!("backendStatuses must be from 400 to 599, not {status}")))
             }
-
-            fn visit_str<E: Error>(self, text: &str) -> Result<ErrorPagesFile, E> {
-                Ok(match yaml::boolean(text) {
-                    Ok(false) => ErrorPagesFile::Off,
-                    Ok(true) => ErrorPagesFile::On(ErrorPagesKeys::default()),
-                    Err(_) => {
-                        ErrorPagesFile::On(ErrorPagesKeys { dir: Some(text.into()), ..Default::default() })
-                    }
-                })
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<ErrorPagesFile, A::Error> {
-                let keys = ErrorPagesKeys::deserialize(MapAccessDeserializer::new(map))?;
-                match keys.backend_statuses.iter().find(|status| !(400..600).contains(*status)) {
-                    Some(status) => Err(A::Error::custom(format!(
-                        "backendStatuses must be from 400 to 599, not {status}"
-                    ))),
-                    None => Ok(ErrorPagesFile::On(keys)),
-                }
-            }
+            None => Ok(ErrorPagesFile::On(keys)),
         }
-
-        deserializer.deserialize_str(PagesVisitor)
     }
 }

@@ -21,7 +21,7 @@ pub struct Rewrite {
 
 /// A value of `rewrite.location`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[serde(remote = "Self", rename_all = "snake_case")]
 pub enum LocationMode {
     /// Unless the location leads to another route or to the host in `rewrite.host`.
     #[default]
@@ -31,6 +31,8 @@ pub enum LocationMode {
     /// The header passes unchanged.
     Never,
 }
+
+flux_config::any_case!(LocationMode);
 
 impl Rewrite {
     /// Rewrites a matched request target, which may have a query. Returns `None` if it is unchanged.

@@ -6,7 +6,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use flux_config::yaml::Spanned;
+use flux_config::any_case;
+use flux_config::yaml::{List, Spanned, TextOrBlock};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -50,7 +51,7 @@ pub struct RouteFile {
     /// Restricts `service` to instances of this version. Default: any.
     pub version: Option<Spanned<String>>,
     /// Forwards to one of [several targets](#routessplit), by weight. Default: none.
-    pub split: Option<Spanned<Vec<ShareFile>>>,
+    pub split: Option<Spanned<List<ShareFile>>>,
     /// Responds with a [redirect](#routesredirect). Default: none.
     pub redirect: Option<Spanned<RedirectFile>>,
     /// Responds with [fixed content](#routesrespond). Default: none.
@@ -76,7 +77,7 @@ pub struct RouteFile {
     /// [Rate limit](#routesratelimit). Default: none.
     pub rate_limit: Option<Spanned<RateLimitFile>>,
     /// Protocols that clients may upgrade to. `[]` allows none. `h2c` is never allowed. Default: `websocket`.
-    pub upgrades: Option<Spanned<Vec<String>>>,
+    pub upgrades: Option<Spanned<List<String>>>,
     /// Name of one of the balancer's [access policies](policies.md). Default: none.
     pub policy: Option<Spanned<String>>,
     /// Largest [request body](policies.md#body-limits). Default: top-level value.
@@ -95,11 +96,11 @@ pub struct RouteFile {
 #[serde(deny_unknown_fields, default)]
 pub struct MatchFile {
     /// A name without a port. `"*.example.com"` matches all names below `example.com`.
-    pub host: Option<Spanned<Vec<String>>>,
+    pub host: Option<Spanned<List<String>>>,
     /// A prefix, or a [path matcher](#routesmatchpath).
-    pub path: Option<Spanned<Vec<PathFile>>>,
+    pub path: Option<Spanned<List<PathFile>>>,
     /// An HTTP method. `GET` does not include `HEAD`.
-    pub method: Option<Spanned<Vec<String>>>,
+    pub method: Option<Spanned<List<String>>>,
     /// Maps names to exact values or matchers. Each named header needs one matching line.
     pub headers: Option<Spanned<BTreeMap<String, ValueFile>>>,
     /// Maps names to exact values or matchers. The first parameter of each name is decoded and compared.
@@ -206,7 +207,7 @@ pub struct EditsFile {
     /// Maps names to values that are appended.
     pub add: Option<Spanned<BTreeMap<String, String>>>,
     /// A name or a list of names.
-    pub remove: Option<Spanned<Vec<String>>>,
+    pub remove: Option<Spanned<List<String>>>,
 }
 
 /// `timeouts`.
@@ -229,12 +230,12 @@ pub struct RetryFile {
     /// Total attempts, 1 to 10. 1 disables retries. Default: 4, of which two may reach an instance.
     pub attempts: Option<Spanned<u8>>,
     /// Any of `connect`, `stale`, `broke` and `sick`. See [retries](requests.md#repetitions). Default: all.
-    pub on: Option<Vec<RetryOn>>,
+    pub on: Option<List<RetryOn>>,
 }
 
 /// A failure that `retry.on` can name.
 #[derive(Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
-#[serde(rename_all = "snake_case")]
+#[serde(remote = "Self", rename_all = "snake_case")]
 pub enum RetryOn {
     /// A connection attempt failed.
     Connect,
@@ -245,6 +246,8 @@ pub enum RetryOn {
     /// Under the strategy `adaptive`, the endpoint responded with a 5xx or hangs.
     Sick,
 }
+
+any_case!(RetryOn);
 
 /// `rateLimit`.
 #[derive(Deserialize, Debug)]
@@ -265,7 +268,7 @@ pub struct RateLimitFile {
 
 /// A value of `rateLimit.by`.
 #[derive(Deserialize, Debug, Clone, Copy, PartialEq, Eq)]
-#[serde(rename_all = "snake_case")]
+#[serde(remote = "Self", rename_all = "snake_case")]
 pub enum ByFile {
     /// Per IP address.
     Client,
@@ -274,6 +277,8 @@ pub enum ByFile {
     /// Per header value.
     Header,
 }
+
+any_case!(ByFile);
 
 /// The block form of a path.
 #[derive(Deserialize)]
@@ -313,7 +318,7 @@ impl<'de> Deserialize<'de> for PathFile {
             }
         }
 
-        deserializer.deserialize_str(PathVisitor)
+        deserializer.deserialize_any(PathVisitor)
     }
 }
 
@@ -331,30 +336,16 @@ struct ValueKeys {
 
 impl<'de> Deserialize<'de> for ValueFile {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<ValueFile, D::Error> {
-        struct ValueVisitor;
-
-        impl<'de> Visitor<'de> for ValueVisitor {
-            type Value = ValueFile;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a string, or a block with exact, regex or present")
-            }
-
-            fn visit_str<E: Error>(self, text: &str) -> Result<ValueFile, E> {
-                Ok(ValueFile::Exact(text.to_owned()))
-            }
-
-            fn visit_map<A: MapAccess<'de>>(self, map: A) -> Result<ValueFile, A::Error> {
-                let keys = ValueKeys::deserialize(MapAccessDeserializer::new(map))?;
-                match (keys.exact, keys.regex, keys.present) {
-                    (Some(text), None, None) => Ok(ValueFile::Exact(text)),
-                    (None, Some(pattern), None) => Ok(ValueFile::Regex(pattern)),
-                    (None, None, Some(true)) => Ok(ValueFile::Present),
-                    _ => Err(A::Error::custom("a value needs exactly one of exact, regex and present: true")),
-                }
-            }
+        let keys: ValueKeys =
+            match TextOrBlock::read(deserializer, "a string, or a block with exact, regex or present")? {
+                TextOrBlock::Text(text) => return Ok(ValueFile::Exact(text)),
+                TextOrBlock::Block(keys) => keys,
+            };
+        match (keys.exact, keys.regex, keys.present) {
+            (Some(text), None, None) => Ok(ValueFile::Exact(text)),
+            (None, Some(pattern), None) => Ok(ValueFile::Regex(pattern)),
+            (None, None, Some(true)) => Ok(ValueFile::Present),
+            _ => Err(Error::custom("a value needs exactly one of exact, regex and present: true")),
         }
-
-        deserializer.deserialize_str(ValueVisitor)
     }
 }

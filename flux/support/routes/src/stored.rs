@@ -94,8 +94,13 @@ impl StoredRoute {
         let route = tree::from_json(json).ok().filter(|node| matches!(*node.value, Value::Map(_)))?;
         let Some(all) = tree::get(&route, "match") else { return Some(Rules::default()) };
         let read = |node: &Node| {
-            let (file, _) = yaml::read_node::<MatchFile>(node, POLICY).ok()?;
-            check_regexes(&file, node.at).and_then(|()| compile::rules(&file)).ok()
+            let compile = |file: MatchFile| {
+                check_regexes(&file, node.at)?;
+                Ok((compile::rules(&file)?, Vec::new()))
+            };
+            yaml::read_json(&tree::to_json(node).to_string(), node, POLICY, compile)
+                .ok()
+                .map(|(rules, _)| rules)
         };
         let is_limited = |rules: &Rules| !(rules.hosts.is_empty() && rules.paths.is_empty());
         read(all).or_else(|| read(&tree::only(all, &["host", "path"])).filter(is_limited))
@@ -103,23 +108,31 @@ impl StoredRoute {
 
     fn read(service: &str, node: &Node, warnings: &mut Vec<Problem>) -> Result<StoredRoute, Problem> {
         let node = tree::with_service(node, service);
-        let (Below { routes: file }, found) =
-            yaml::read_node::<Below<Spanned<RouteFile>>>(&tree::below("routes", &node), POLICY)?;
         let mut json = tree::to_json(&node);
-        check_size(&json.to_string(), node.at)?;
-        check(service, &file)?;
-        let mut spec = compile::route(&file)?;
-        check_rules(&spec.rules, node.at)?;
-        identity::sort(&mut spec.rules);
-        spec.name = match &file.value.name {
-            // Two services may choose the same name.
-            Some(name) => format!("{service}/{}", name.value),
-            None => compile::default_name(&spec.rules),
+        let text = json.to_string();
+        check_size(&text, node.at)?;
+        let compile = |Below { routes: file }: Below<Spanned<RouteFile>>| {
+            check(service, &file)?;
+            let mut spec = compile::route(&file)?;
+            check_rules(&spec.rules, file.referenced)?;
+            identity::sort(&mut spec.rules);
+            spec.name = match &file.value.name {
+                // Two services may choose the same name.
+                Some(name) => format!("{service}/{}", name.value),
+                None => compile::default_name(&spec.rules),
+            };
+            Ok((spec, compile::warnings(&file.value)))
         };
+        let (spec, found) = yaml::read_json(
+            &format!(r#"{{"routes":{text}}}"#),
+            &tree::below("routes", &node),
+            POLICY,
+            compile,
+        )?;
         identity::write_clean(&spec.rules, &mut json);
         let json = json.to_string();
         check_size(&json, node.at)?;
-        warnings.extend(found.into_iter().chain(compile::warnings(&file.value)));
+        warnings.extend(found);
         Ok(StoredRoute { json, spec: spec.into() })
     }
 

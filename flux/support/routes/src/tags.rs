@@ -37,13 +37,15 @@ const ROUTES_MAX: usize = 256;
 
 /// A value of `tagRoutes.formats`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[serde(remote = "Self", rename_all = "snake_case")]
 pub enum Format {
     /// `traefik.http.routers.NAME.rule=RULE` and the tags that go with it.
     Traefik,
     /// `urlprefix-HOST/PATH OPTIONS`.
     Fabio,
 }
+
+flux_config::any_case!(Format);
 
 impl Format {
     /// Returns the format that `tag` belongs to, if any.

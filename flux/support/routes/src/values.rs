@@ -1,10 +1,9 @@
 //! Scalar values that need their own parsing, in a route and at the top level of the balancer's file.
 
-use std::fmt;
 use std::time::Duration;
 
 use flux_input::duration;
-use serde::de::{EnumAccess, Error, Visitor};
+use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
 /// A duration of at most about 292 years, which is Go's limit and can be added to any instant.
@@ -84,23 +83,9 @@ pub struct StrategyName(pub &'static str);
 
 impl<'de> Deserialize<'de> for StrategyName {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct NameVisitor;
-
-        impl<'de> Visitor<'de> for NameVisitor {
-            type Value = StrategyName;
-
-            fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str("a strategy")
-            }
-
-            fn visit_enum<A: EnumAccess<'de>>(self, data: A) -> Result<StrategyName, A::Error> {
-                let (name, _) = data.variant::<String>()?;
-                let known = STRATEGIES.iter().copied().find(|known| *known == name);
-                known.map(StrategyName).ok_or_else(|| Error::unknown_variant(&name, STRATEGIES))
-            }
-        }
-
-        deserializer.deserialize_enum("Strategy", STRATEGIES, NameVisitor)
+        let name = String::deserialize(deserializer)?;
+        let known = STRATEGIES.iter().copied().find(|known| known.eq_ignore_ascii_case(&name));
+        known.map(StrategyName).ok_or_else(|| Error::unknown_variant(&name, STRATEGIES))
     }
 }
 

@@ -182,7 +182,7 @@ fn read_text(layout: &Layout, key: &str, name: &str) -> Result<String, CliError>
 pub(crate) fn to_json(node: &Node) -> Value {
     match &*node.value {
         yaml::Value::Null => Value::Null,
-        yaml::Value::Scalar { text, is_plain: true } if text == "true" || text == "false" => {
+        yaml::Value::Scalar { text, is_typed: true } if text == "true" || text == "false" => {
             (text == "true").into()
         }
         yaml::Value::Scalar { text, .. } => text.as_str().into(),

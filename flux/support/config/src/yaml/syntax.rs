@@ -1,18 +1,46 @@
 //! Explains YAML syntax errors in terms of the mistakes that usually cause them.
 
-use serde_saphyr::granit_parser::{ErrorKind, ScanError};
+use serde_saphyr::granit_parser::ErrorKind;
+use serde_saphyr::{Error, ExternalMessageSource};
 
+use super::document::{DEPTH_MAX, VALUES_MAX};
 use super::problem::{Location, Problem};
 
 const INDENTATION: &str = "check the indentation: the keys of a block must start in the same column, and each must \
                            be followed by a colon and a space";
 
-/// Describes `error`, with the line of `text` on which it occurred.
-pub fn explain(text: &str, error: &ScanError) -> Problem {
-    let at = Location::from(error.marker());
+/// Describes why `text` is not a document.
+pub fn explain(text: &str, error: &Error) -> Problem {
+    let at = error.location().map_or(Location { line: 1, column: 1 }, Location::from);
+    let message = match error.original_error() {
+        Error::ExternalMessage { source, .. } if let ExternalMessageSource::Parser(error) = &**source => {
+            return of_parser(text, at, error.kind());
+        }
+        Error::UnknownAnchor { .. } => return of_parser(text, at, &ErrorKind::UnknownAnchor),
+        Error::DuplicateMappingKey { key, .. } => format!(
+            "duplicate key {:?}; remove one, or add the - that starts a new list entry",
+            key.as_deref().unwrap_or_default()
+        ),
+        Error::UnsupportedTag { tag, .. } => {
+            format!("the tag {tag:?} is not supported; put a value that starts with ! in quotes")
+        }
+        Error::Unexpected { .. } | Error::NullIntoString { .. } => {
+            "a key must be a name; put a value that starts with { or [ in quotes, and replace any template placeholder"
+                .to_owned()
+        }
+        Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => {
+            format!("the file is nested more than {DEPTH_MAX} deep, or has more than {VALUES_MAX} keys and values once aliases are expanded")
+        }
+        other => super::wording::of_library(other),
+    };
+    Problem::new(at, message)
+}
+
+/// Describes an error of the parser, with the line of `text` on which it occurred.
+fn of_parser(text: &str, at: Location, kind: &ErrorKind) -> Problem {
     let line = |number: usize| text.lines().nth(number.saturating_sub(1)).unwrap_or_default();
     let (before, after) = split_at_column(line(at.line), at.column);
-    let remedy = match error.kind() {
+    let remedy = match kind {
         ErrorKind::MissingAnchorOrAliasName | ErrorKind::UnknownAnchor => {
             let value = after.split([',', '}', ']', ' ']).next().unwrap_or_default();
             let example = quoted_example(before, value);

@@ -1,28 +1,21 @@
-//! Builds a tree from the parser's events. Resolves aliases and merge keys, and rejects duplicate keys.
+//! A document without a type, with the position of each key and value.
 
-use std::collections::{HashMap, HashSet};
+use std::fmt;
 use std::rc::Rc;
 
-use serde_saphyr::granit_parser::{Event, Parser, StrInput, Tag};
+use serde::de::{MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 
+use super::forms::{Form, Spanned};
 use super::problem::{Location, Problem};
-use super::syntax;
-
-/// Maximum number of keys and values once aliases are expanded. A few nested aliases could otherwise describe billions.
-const VALUES_MAX: usize = 500_000;
-
-/// Text counts as one more value for each this many bytes, which limits expanded text to 64 MB.
-const BYTES_PER_VALUE: usize = 128;
-
-/// Maximum nesting depth. It bounds the recursion.
-const DEPTH_MAX: usize = 64;
+use super::{document, syntax};
 
 /// A value and its position. Cheap to clone.
 #[derive(Clone)]
 pub struct Node {
     /// Where the value starts.
     pub at: Location,
-    /// The value, shared with its aliases.
+    /// The value.
     pub value: Rc<Value>,
 }
 
@@ -34,8 +27,8 @@ pub enum Value {
     Scalar {
         /// The text as written, without quotes.
         text: String,
-        /// Whether it has no quotes, so that it may be a number or a boolean.
-        is_plain: bool,
+        /// Whether it has no quotes, and looks like a number or a boolean.
+        is_typed: bool,
     },
     /// A sequence.
     List(Vec<Node>),
@@ -56,166 +49,99 @@ pub struct Entry {
 
 /// Returns the only document of `text`, or `None` if it has no content.
 pub fn parse(text: &str) -> Result<Option<Node>, Problem> {
-    let text = text.trim_start_matches('\u{feff}');
-    let mut builder =
-        Builder { text, parser: Parser::new_from_str(text), anchors: HashMap::new(), values: 0 };
-    let mut root = None;
-    loop {
-        let (event, at) = builder.event()?;
-        if matches!(event, Event::StreamEnd { .. }) {
-            return Ok(root);
-        }
-        if !event.is_node() && !event.is_alias() {
-            continue;
-        }
-        let node = builder.node(event, at, 0)?;
-        let is_empty = match &*node.value {
-            Value::Null => true,
-            Value::Map(entries) => entries.is_empty(),
-            Value::Scalar { .. } | Value::List(_) => false,
+    let mut roots: Vec<Node> = document::all(text).map_err(|error| syntax::explain(text, &error))?;
+    if let Some(second) = roots.get(1) {
+        return Err(Problem::new(
+            second.at,
+            "a second YAML document starts here; remove the --- or ... line above",
+        ));
+    }
+    Ok(roots.pop().filter(|root| !matches!(&*root.value, Value::Map(entries) if entries.is_empty())))
+}
+
+/// One step from a node to a part of it.
+#[derive(PartialEq, Eq)]
+enum Step {
+    Key(Rc<str>),
+    Index(usize),
+}
+
+impl Node {
+    /// Returns the keys that lead to the innermost part for which `is_wanted` holds, and that part. `is_wanted` gets the position
+    /// of its key, if it has one, and that of its value.
+    pub(super) fn find(
+        &self,
+        is_wanted: &impl Fn(Option<Location>, Location) -> bool,
+    ) -> Option<(Vec<Rc<str>>, &Node)> {
+        self.children().find_map(|(step, start, child)| {
+            let key = if let Step::Key(key) = step { Some(key) } else { None };
+            let itself = is_wanted(key.is_some().then_some(start), child.at).then(|| (Vec::new(), child));
+            let (keys, found) = child.find(is_wanted).or(itself)?;
+            Some((key.into_iter().chain(keys).collect(), found))
+        })
+    }
+
+    /// Returns where `other` has the key or value that is at `at` here, or else the nearest one that contains it.
+    pub(super) fn same_place(&self, at: Location, other: &Node) -> Location {
+        let Some((step, key_at, child)) = self.children().take_while(|(_, start, _)| *start <= at).last()
+        else {
+            return other.at;
         };
-        if !is_empty && root.replace(node).is_some() {
-            return Err(Problem::new(
-                at,
-                "a second YAML document starts here; remove the --- or ... line above",
-            ));
+        match other.children().find(|(other_step, ..)| *other_step == step) {
+            Some((_, other_key_at, _)) if key_at == at => other_key_at,
+            Some((.., other_child)) => child.same_place(at, other_child),
+            None => other.at,
         }
+    }
+
+    /// Iterates over the items or entries, each with the position at which it starts.
+    fn children(&self) -> impl Iterator<Item = (Step, Location, &Node)> {
+        let (items, entries): (&[Node], &[Entry]) = match &*self.value {
+            Value::List(items) => (items, &[]),
+            Value::Map(entries) => (&[], entries),
+            Value::Null | Value::Scalar { .. } => (&[], &[]),
+        };
+        let items = items.iter().enumerate().map(|(index, item)| (Step::Index(index), item.at, item));
+        items.chain(entries.iter().map(|entry| (Step::Key(entry.key.clone()), entry.at, &entry.value)))
     }
 }
 
-struct Builder<'a> {
-    text: &'a str,
-    parser: Parser<'a, StrInput<'a>>,
-    /// The value of each anchor, with the amount that it adds to `values`.
-    anchors: HashMap<usize, (Rc<Value>, usize)>,
-    /// The count for [`VALUES_MAX`].
-    values: usize,
+impl<'de> Deserialize<'de> for Node {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Node, D::Error> {
+        let Spanned { value, referenced } = Form::read(deserializer)?;
+        let value = match value {
+            Form::Null => Value::Null,
+            Form::Scalar { text, is_typed } => Value::Scalar { text, is_typed },
+            Form::List(items) => Value::List(items),
+            Form::Block(Entries(entries)) => Value::Map(entries),
+        };
+        Ok(Node { at: referenced, value: Rc::new(value) })
+    }
 }
 
-impl<'a> Builder<'a> {
-    fn event(&mut self) -> Result<(Event<'a>, Location), Problem> {
-        match self.parser.next() {
-            Some(Ok((event, span))) => Ok((event, Location::from(&span.start))),
-            Some(Err(error)) => Err(syntax::explain(self.text, &error)),
-            None => Err(Problem { at: None, message: "the file ends unexpectedly".to_owned() }),
-        }
+/// The keys of a block, in the order of the file.
+struct Entries(Vec<Entry>);
+
+impl<'de> Deserialize<'de> for Entries {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Entries, D::Error> {
+        deserializer.deserialize_map(Entries(Vec::new()))
+    }
+}
+
+impl<'de> Visitor<'de> for Entries {
+    type Value = Entries;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a block of keys")
     }
 
-    /// Builds the node that starts with `event`.
-    fn node(&mut self, event: Event<'a>, at: Location, depth: usize) -> Result<Node, Problem> {
-        if depth > DEPTH_MAX {
-            return Err(Problem::new(at, format!("lists and blocks are nested more than {DEPTH_MAX} deep")));
-        }
-        if let Some(id) = event.alias_id() {
-            let Some((value, size)) = self.anchors.get(&id).cloned() else {
-                return Err(Problem::new(at, "an alias cannot be used inside its own anchor"));
-            };
-            self.count(size, at)?;
-            return Ok(Node { at, value });
-        }
-        if let Some(tag) = event.tag().filter(|tag| !is_standard(tag)) {
-            let tag = tag.original();
-            let message =
-                format!("the tag {tag:?} is not supported; put a value that starts with ! in quotes");
-            return Err(Problem::new(at, message));
-        }
-        let before = self.values;
-        self.count(1 + event.scalar().map_or(0, |(text, _)| text.len() / BYTES_PER_VALUE), at)?;
-        let value = Rc::new(match event.scalar() {
-            Some((text, style)) => scalar(text, style.is_plain(), event.tag(), at)?,
-            None if matches!(event, Event::SequenceStart { .. }) => self.list(depth)?,
-            None => self.map(depth)?,
-        });
-        if let Some(id) = event.anchor_id() {
-            self.anchors.insert(id, (value.clone(), self.values - before));
-        }
-        Ok(Node { at, value })
-    }
-
-    fn count(&mut self, values: usize, at: Location) -> Result<(), Problem> {
-        self.values += values;
-        if self.values > VALUES_MAX {
-            let message =
-                format!("the file has more than {VALUES_MAX} keys and values once aliases are expanded");
-            return Err(Problem::new(at, message));
-        }
-        Ok(())
-    }
-
-    /// Returns the next node of the current list or map, or `None` at its end.
-    fn child(&mut self, depth: usize) -> Result<Option<Node>, Problem> {
-        match self.event()? {
-            (Event::SequenceEnd { .. } | Event::MappingEnd { .. }, _) => Ok(None),
-            (event, at) => self.node(event, at, depth + 1).map(Some),
-        }
-    }
-
-    fn list(&mut self, depth: usize) -> Result<Value, Problem> {
-        std::iter::from_fn(|| self.child(depth).transpose()).collect::<Result<_, _>>().map(Value::List)
-    }
-
-    fn map(&mut self, depth: usize) -> Result<Value, Problem> {
-        let (mut entries, mut merged, mut lines) = (Vec::new(), Vec::new(), HashMap::new());
-        while let Some(key) = self.child(depth)? {
-            let Value::Scalar { text, is_plain } = &*key.value else {
-                let message = "a key must be a name; put a value that starts with { or [ in quotes, \
-                               and replace any template placeholder";
-                return Err(Problem::new(key.at, message));
-            };
-            let Some(mut value) = self.child(depth)? else { break };
+    fn visit_map<A: MapAccess<'de>>(mut self, mut keys: A) -> Result<Entries, A::Error> {
+        while let Some((key, mut value)) = keys.next_entry::<Spanned<String>, Node>()? {
             if matches!(*value.value, Value::Null) {
-                value.at = key.at;
+                value.at = key.referenced;
             }
-            let name = Rc::<str>::from(text.as_str());
-            if *is_plain && text == "<<" {
-                merge(&value, &mut merged)?;
-            } else if let Some(line) = lines.insert(name.clone(), key.at.line) {
-                let message = format!(
-                    "duplicate key {name:?}, first used on line {line}; remove one, or add the - that starts a new \
-                     list entry"
-                );
-                return Err(Problem::new(key.at, message));
-            } else {
-                entries.push(Entry { key: name, at: key.at, value });
-            }
+            self.0.push(Entry { key: key.value.into(), at: key.referenced, value });
         }
-        // A block's own keys override merged ones, and an earlier merge overrides a later one.
-        let mut names: HashSet<Rc<str>> = lines.into_keys().collect();
-        entries.extend(merged.into_iter().filter(|entry| names.insert(entry.key.clone())));
-        Ok(Value::Map(entries))
+        Ok(self)
     }
-}
-
-/// Appends the entries that the merge key `<<` refers to.
-fn merge(source: &Node, merged: &mut Vec<Entry>) -> Result<(), Problem> {
-    match &*source.value {
-        Value::Map(entries) => merged.extend(entries.iter().cloned()),
-        Value::List(sources) => sources.iter().try_for_each(|source| merge(source, merged))?,
-        Value::Null | Value::Scalar { .. } => {
-            return Err(Problem::new(source.at, "<< needs an alias of a block of keys, as in <<: *defaults"));
-        }
-    }
-    Ok(())
-}
-
-/// Ignoring a tag such as `!env` or `!include` would turn its argument into the value.
-fn is_standard(tag: &Tag) -> bool {
-    tag.is_yaml_core_schema() || is_binary(tag)
-}
-
-fn is_binary(tag: &Tag) -> bool {
-    tag.suffix_in_namespace("tag:yaml.org,2002:").is_some_and(|name| name == "binary")
-}
-
-fn scalar(text: &str, is_plain: bool, tag: Option<&Tag>, at: Location) -> Result<Value, Problem> {
-    if tag.is_some_and(is_binary) {
-        let text = serde_saphyr::from_str(&format!("!!binary {text:?}"))
-            .map_err(|_| Problem::new(at, "a !!binary value must be UTF-8 text in base64"))?;
-        return Ok(Value::Scalar { text, is_plain: false });
-    }
-    let is_plain = is_plain && !tag.is_some_and(|tag| tag.is_yaml_core_schema_tag("str"));
-    Ok(match text {
-        "" | "~" | "null" | "Null" | "NULL" if is_plain => Value::Null,
-        _ => Value::Scalar { text: text.to_owned(), is_plain },
-    })
 }

@@ -97,12 +97,12 @@ fn is_address(text: &str) -> bool {
 /// Returns the lines as a list if each is an address. YAML would join them, and read `*.example.com` as an alias.
 fn addresses(text: &str) -> Option<Node> {
     let mut nodes = Vec::new();
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n");
+    let text = text.replace("\r\n", "\n");
     for (text, line) in text.split(['\n', '\r']).zip(1..) {
         match Vec::from_iter(text.split_whitespace().take_while(|word| !word.starts_with('#')))[..] {
             [] => {}
             [word] | ["-", word] if is_address(word) => {
-                let value = Rc::new(Value::Scalar { text: word.to_owned(), is_plain: false });
+                let value = Rc::new(Value::Scalar { text: word.to_owned(), is_typed: false });
                 nodes.push(Node { at: Location { line, column: 1 }, value });
             }
             _ => return None,

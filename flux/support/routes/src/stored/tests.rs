@@ -53,6 +53,25 @@ fn spellings_of_numbers_and_booleans_give_one_route() {
 }
 
 #[test]
+fn text_stays_as_written_in_a_stored_route() {
+    let characters = "\0\t\n\u{7f}\u{85}\u{a0}\u{2028}\u{feff}\u{ffff}😀 \"\\/#: ";
+    for text in
+        [characters, " 1 ", "1.10", "007", "0x1F", "12e4567", "no", "null", "~", "", "<<", "-1", "2027-01-05"]
+    {
+        let json =
+            serde_json::json!({"match": {"query": {"é": text}}, "respond": {"status": "200", "body": text}});
+        let route = StoredRoute::from_json("web", &json.to_string()).unwrap();
+        let Action::Respond(response) = &route.spec().action else { panic!("{route:?}") };
+        assert_eq!(response.text, text.as_bytes());
+        let stored: serde_json::Value = serde_json::from_str(route.json()).unwrap();
+        assert_eq!(stored["match"]["query"]["é"], text);
+    }
+    assert!(file("# é\nmatch: { query: { é: 1.10 } }").contains(r#""é":"1.10""#));
+    let deep = format!(r#"{{"split":{}{}}}"#, "[".repeat(100), "]".repeat(100));
+    assert!(StoredRoute::from_json("web", &deep).is_err());
+}
+
+#[test]
 fn invalid_shorthands_name_the_fix() {
     let texts = [
         "",
@@ -93,7 +112,7 @@ fn spellings_of_a_file_give_one_route() {
     assert!(want.starts_with('{'), "{want}");
     for text in [
         "routes:\n  - retry: { attempts: 2 }\n    service: web\n    match: { path: /x/, host: [B.com., a.com, a.com] }",
-        "\u{feff}match:\r\n  host: [a.com, b.com]\r\n  path: [{ prefix: /x }]\r\nretry:\r\n  attempts: 2\r\nname:\r\n",
+        "match:\r\n  host: [a.com, b.com]\r\n  path: [{ prefix: /x }]\r\nretry:\r\n  attempts: 2\r\nname:\r\n",
         r#"[{"match": {"host": ["a.com", "b.com"], "path": "/x"}, "retry": {"attempts": 2}}]"#,
     ] {
         assert_eq!(file(text), want, "{text}");

@@ -1,4 +1,4 @@
-//! Converts between JSON and the YAML tree, so that one reader and one set of error messages serve both.
+//! Converts between JSON and the YAML tree, so that one set of rules and error messages serves both.
 
 use std::rc::Rc;
 
@@ -17,8 +17,8 @@ pub fn from_json(text: &str) -> Result<Node, Problem> {
 fn node(json: Json) -> Node {
     let value = match json {
         Json::Null => Value::Null,
-        Json::String(text) => Value::Scalar { text, is_plain: false },
-        Json::Bool(_) | Json::Number(_) => Value::Scalar { text: json.to_string(), is_plain: true },
+        Json::String(text) => Value::Scalar { text, is_typed: false },
+        Json::Bool(_) | Json::Number(_) => Value::Scalar { text: json.to_string(), is_typed: true },
         Json::Array(items) => Value::List(items.into_iter().map(node).collect()),
         Json::Object(keys) => {
             Value::Map(keys.into_iter().map(|(key, json)| entry(&key, node(json))).collect())
@@ -31,9 +31,9 @@ fn node(json: Json) -> Node {
 pub fn to_json(node: &Node) -> Json {
     match &*node.value {
         Value::Null => Json::Null,
-        Value::Scalar { text, is_plain } => {
+        Value::Scalar { text, is_typed } => {
             let typed = text.parse().map(Json::Bool).or_else(|_| text.parse::<Number>().map(Json::Number));
-            let same = typed.ok().filter(|json| *is_plain && text.eq(&json.to_string()));
+            let same = typed.ok().filter(|json| *is_typed && text.eq(&json.to_string()));
             same.unwrap_or_else(|| Json::String(text.clone()))
         }
         Value::List(items) => items.iter().map(to_json).collect(),
@@ -102,7 +102,7 @@ fn fill(node: &Node, service: &str) -> Node {
             Node { at: node.at, value: Rc::new(Value::List(items.collect())) }
         }
         Value::Map(entries) if get(node, "service").is_none() => {
-            let value = Rc::new(Value::Scalar { text: service.to_owned(), is_plain: false });
+            let value = Rc::new(Value::Scalar { text: service.to_owned(), is_typed: false });
             block(node.at, entries.iter().cloned().chain([entry("service", Node { at: node.at, value })]))
         }
         _ => node.clone(),
