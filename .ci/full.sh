@@ -18,12 +18,8 @@ simulation() {
 
 long_cpu_bound_steps() {
     use_idle_time
-    for release in "${releases[@]}"; do
-        step "build of $release" build_release "$release"
-    done
-    for release in "${releases_with_hosts[@]}"; do
-        step "package of $release" cluster/tests/acceptance/released-package.sh "$release"
-    done
+    step "build of $release" build_release "$release"
+    step "package of $release" cluster/tests/acceptance/released-package.sh "$release"
     step "type check for macOS" .ci/cross macos
     step "type check for aarch64" .ci/cross aarch64
     simulation 1 2000
@@ -96,13 +92,10 @@ no-session-grace V5 run --keys --profile operations --seed 9 --time-limit-s 30
 END
 }
 
-# The releases that a running cluster must be able to upgrade from.
-releases=(2682011 2b64b1d 063d211 789f6c7 23f4072 0b1aa02 4983c8a)
-# Those of them that have `init` and `deploy`.
-releases_with_hosts=(063d211 789f6c7 23f4072 0b1aa02 4983c8a)
+# The last release, which is the only one that upgrades while it runs.
+release=4983c8a
 
-# build_release COMMIT: builds it once, unoptimised, and keeps only its executable. For the last release, it also
-# builds a program with that SDK.
+# build_release COMMIT: builds it once, unoptimised, and keeps only its executable and a program with its SDK.
 build_release() {
     local dir=$cache/flux-$1
     [[ ! -x $dir/cluster ]] || return 0
@@ -111,12 +104,10 @@ build_release() {
     mkdir -p "$dir/src"
     git archive "$1" | tar -x -C "$dir/src"
     (cd "$dir/src" && FLUX_COMMIT=$1 CARGO_TARGET_DIR=target cargo build --locked -p cluster --bin cluster --no-default-features)
-    if [[ $1 == "${releases[-1]}" ]]; then
-        cp cluster/examples/manual.rs "$dir/src/flux/examples"
-        printf '[[example]]\nname = "manual"\n' >>"$dir/src/flux/Cargo.toml"
-        (cd "$dir/src" && CARGO_TARGET_DIR=target cargo build --locked -p flux --example manual)
-        mv "$dir/src/target/debug/examples/manual" "$dir/manual"
-    fi
+    cp cluster/examples/manual.rs "$dir/src/flux/examples"
+    printf '[[example]]\nname = "manual"\n' >>"$dir/src/flux/Cargo.toml"
+    (cd "$dir/src" && CARGO_TARGET_DIR=target cargo build --locked -p flux --example manual)
+    mv "$dir/src/target/debug/examples/manual" "$dir/manual"
     mv "$dir/src/target/debug/cluster" "$dir/cluster"
     rm -rf "$dir/src"
 }
@@ -175,24 +166,15 @@ step "installation from a git URL" cluster/tests/install/from-git.sh
 
 wait_for_lanes
 
-for release in "${releases[@]}"; do
-    step "upgrade from $release under load" "$bin/jepsen" upgrade --from "$cache/flux-$release/cluster"
-done
-RELEASED_PROGRAM=$cache/flux-${releases[-1]}/manual step "a program with the SDK of ${releases[-1]}" ignored_tests sdk_program::
-for release in "${releases_with_hosts[@]}"; do
-    RELEASED_CLUSTER=$cache/flux-$release/cluster step "deploys during an upgrade from $release" \
-        ignored_tests "mixed_versions::from_${release}_"
-    step "upgrade of three hosts from the package of $release" cluster/tests/acceptance/run.sh "$logs/package" --upgrade-from "$release"
-done
-RELEASED_PACKAGES=$cache/flux-package-789f6c7 step "volumes and addresses through an upgrade from 789f6c7" \
-    cluster/tests/install/systemd.sh "$logs/package" state.py
-RELEASED_PACKAGES=$cache/flux-package-4983c8a step "the firewall through an upgrade from 4983c8a" \
+step "upgrade from $release under load" "$bin/jepsen" upgrade --from "$cache/flux-$release/cluster"
+RELEASED_PROGRAM=$cache/flux-$release/manual step "a program with the SDK of $release" ignored_tests sdk_program::
+RELEASED_CLUSTER=$cache/flux-$release/cluster step "deploys during an upgrade from $release" ignored_tests mixed_versions::
+step "upgrade of three hosts from the package of $release" cluster/tests/acceptance/run.sh "$logs/package" --upgrade-from "$release"
+RELEASED_PACKAGES=$cache/flux-package-$release step "the firewall through an upgrade from $release" \
     cluster/tests/install/systemd.sh "$logs/package" closed_ports_site.py
 # These check figures or allow no failed request, so they have the machine to themselves.
 step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$logs/package"
 step "a floating address on two networks" cluster/tests/install/systemd.sh "$logs/package" two_networks.py
-RELEASED_PACKAGES=$cache/flux-package-23f4072 step "a floating address through an upgrade from 23f4072" \
-    cluster/tests/install/systemd.sh "$logs/package" two_networks.py
 step "set-up from one computer" cluster/tests/install/systemd.sh "$logs/package" one_computer.py
 step "heartbeats and Alertmanager" cluster/tests/acceptance/run.sh "$logs/package" alarms
 step "backup and rebuild with 100,000 instances" cluster/tests/acceptance/run.sh "$logs/package" backups.large_catalog

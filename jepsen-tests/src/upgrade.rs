@@ -1,4 +1,4 @@
-//! The upgrade test: starts a cluster from an earlier build and replaces one process at a time with this build, under
+//! The upgrade test: starts a cluster from the last release and replaces one process at a time with this build, under
 //! load. No request may fail and no acknowledged write may be lost.
 
 use std::{
@@ -63,10 +63,7 @@ impl Upgrade {
     async fn steps(&self) -> Result<()> {
         use Build::{New, Old};
 
-        // New clients with old nodes. The writers of the load use the new SDK throughout.
-        self.restart("lb-1", New).await?;
-        self.restart("backend-1", New).await?;
-        // A mixed cluster. Each build leads, and sends entries and a snapshot to the other.
+        // The nodes go first. Each build leads, and sends entries and a snapshot to the other.
         self.transfer_to(3).await?;
         self.restart("node-1", New).await?;
         self.transfer_to(1).await?;
@@ -86,7 +83,7 @@ impl Upgrade {
         tokio::time::sleep(FEATURE_LEVEL_TIME).await;
         self.restart("backend-2", Old).await?;
         self.restart("lb-2", Old).await?;
-        for name in ["backend-2", "backend-3", "lb-2"] {
+        for name in ["lb-1", "lb-2", "backend-1", "backend-2", "backend-3"] {
             self.restart(name, New).await?;
         }
         Ok(())

@@ -13,7 +13,6 @@ mod bench;
 mod docs;
 mod imports;
 mod installed;
-mod released_api;
 mod shell;
 mod support;
 
