@@ -42,6 +42,10 @@ const VERSION: u16 = 11;
 /// supports it.
 pub const FEATURE_LEVEL: u32 = 10;
 
+/// The lowest feature level at which a node serves. A leader raises a new cluster, or one that has stored a lower level,
+/// to this level first.
+pub const FEATURE_LEVEL_MIN: u32 = 10;
+
 /// The feature level that adds deploy barriers and service settings, and makes maintenance outlast a registration.
 pub const DEPLOYS_LEVEL: u32 = 1;
 

@@ -6,9 +6,9 @@ use failpoints::Bug;
 use flux_records::{drain::HostDrain, slot::FAILING_KEY};
 
 use super::{
-    Catalog, Command, Event, EventKind, HEALTH_LEVEL, Health, InstanceId, LEVEL_4, LEVEL_9, LEVEL_10, Moment,
-    Outcome, Participant, Phase, Place, Presence, Provenance, Record, Refusal, ServiceName, Spec, Status,
-    clip_output, hash::SpecHash, keys::KeyBatch, tables::Table,
+    Catalog, Command, Event, EventKind, Health, InstanceId, LEVEL_4, LEVEL_10, Moment, Outcome, Participant,
+    Phase, Place, Presence, Provenance, Record, Refusal, ServiceName, Spec, Status, clip_output,
+    hash::SpecHash, keys::KeyBatch, tables::Table,
 };
 
 impl Catalog {
@@ -37,12 +37,7 @@ impl Catalog {
             }
             Command::Expire { victims, .. } => self.expire(victims, cause),
             Command::SetFeatureLevel { level } => {
-                if self.feature_level < HEALTH_LEVEL && *level >= HEALTH_LEVEL {
-                    self.start_service_revisions();
-                }
-                let reaches_9 = self.feature_level < LEVEL_9 && *level >= LEVEL_9;
-                self.feature_level = self.feature_level.max(*level);
-                let events = if reaches_9 { self.convert_host_drains(cause) } else { Vec::new() };
+                let events = self.raise_level(*level, cause);
                 (Outcome::FeatureLevel(self.feature_level), events)
             }
             Command::Join { id, name, service } => self.join_roster(id, name, service.clone(), None, cause),

@@ -55,9 +55,9 @@ mod tests;
 use std::sync::Arc;
 
 pub use codec::{
-    AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8,
-    LEVEL_9, LEVEL_10, decode_foreign, decode_outcome, decode_proposal, encode_foreign, encode_outcome,
-    encode_proposal,
+    AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, FEATURE_LEVEL_MIN, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6,
+    LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, decode_foreign, decode_outcome, decode_proposal, encode_foreign,
+    encode_outcome, encode_proposal,
 };
 pub use conflict::{Conflict, EXTERNAL_ATTRIBUTE};
 use cow_map::CowMap;
@@ -196,6 +196,16 @@ impl Catalog {
     /// Returns the feature level that every member is known to support.
     pub fn feature_level(&self) -> u32 {
         self.feature_level
+    }
+
+    /// Raises the feature level to at least `level`, and converts the state that the new levels store differently.
+    pub fn raise_level(&mut self, level: u32, cause: &Provenance) -> Vec<Event> {
+        if self.feature_level < HEALTH_LEVEL && level >= HEALTH_LEVEL {
+            self.start_service_revisions();
+        }
+        let reaches_9 = self.feature_level < LEVEL_9 && level >= LEVEL_9;
+        self.feature_level = self.feature_level.max(level);
+        if reaches_9 { self.convert_host_drains(cause) } else { Vec::new() }
     }
 
     /// Returns the participants in deploy barriers.

@@ -82,24 +82,6 @@ pub enum Error {
         /// The name of the operation.
         what: String,
     },
-    /// A member of the cluster runs a version without deploy barriers and service settings.
-    #[error(
-        "deploy barriers and service settings are not available until every registry node supports them: upgrade all \
-         nodes, and start or remove those that are stopped"
-    )]
-    UpgradeIncomplete,
-    /// A member of the cluster runs a version without tokens.
-    #[error(
-        "tokens are not available until every registry node supports them: upgrade all nodes, and start or remove \
-         those that are stopped"
-    )]
-    TokensUnsupported,
-    /// A member of the cluster runs a version without tables.
-    #[error(
-        "this call needs feature level 4, which every registry node must support: upgrade all nodes, and start or \
-         remove those that are stopped"
-    )]
-    TablesUnsupported,
     /// The cluster has not reached the feature level that a call needs.
     #[error(
         "the cluster needs feature level {level} for {feature}: upgrade all nodes, and start or remove those that are stopped"
@@ -110,11 +92,6 @@ pub enum Error {
         /// What the call asks for.
         feature: &'static str,
     },
-    /// The cluster has not reached feature level 7.
-    #[error(
-        "the cluster needs feature level 7 for keys and locks: upgrade all nodes, and start or remove those that are stopped"
-    )]
-    KeysUnsupported,
     /// The caller has no valid token.
     #[error("{why}")]
     Unauthenticated {
@@ -146,12 +123,7 @@ impl Error {
             Self::Consensus(consensus::Error::Refused { .. }) => "REFUSED",
             Self::Consensus(consensus::Error::Overloaded { .. }) => "OVERLOADED",
             Self::Consensus(consensus::Error::DiskFull { .. }) => "DISK_FULL",
-            Self::Unsupported { .. }
-            | Self::UpgradeIncomplete
-            | Self::TokensUnsupported
-            | Self::KeysUnsupported
-            | Self::NeedsLevel { .. }
-            | Self::TablesUnsupported => "UNSUPPORTED",
+            Self::Unsupported { .. } | Self::NeedsLevel { .. } => "UNSUPPORTED",
             Self::Unauthenticated { .. } => "UNAUTHENTICATED",
             Self::PermissionDenied { .. } => "PERMISSION_DENIED",
         }

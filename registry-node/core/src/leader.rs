@@ -192,13 +192,7 @@ impl Coordinator {
             }
             Call::Drain { id, reg_rev, force, cause, hold } => {
                 inner
-                    .drain(
-                        term()?,
-                        (id, *reg_rev),
-                        (DrainKind::of_reason(&cause.why), *force),
-                        cause,
-                        until(hold),
-                    )
+                    .drain(term()?, (id, *reg_rev), (DrainKind::Operator, *force), cause, until(hold))
                     .await?
             }
             Call::Retire { id, reg_rev, force, cause, hold } => {
@@ -230,9 +224,7 @@ impl Coordinator {
             Call::Traffic(filter) => Ok(Response::Traffic(
                 inner.read(|term, catalog, now| term.traffic.list(catalog, filter, now)).await?,
             )),
-            Call::Rollout(call) => {
-                Ok(Response::Rollout(Box::new(Box::pin(inner.serve_rollout(term()?, call)).await?)))
-            }
+            Call::Unused(unused) => match *unused {},
             Call::Json(call) => Ok(Response::Json(Box::pin(inner.serve_json(term()?, call)).await?)),
             Call::UnservedRoutes => Ok(Response::UnservedRoutes(Box::pin(inner.unserved_routes()).await?)),
             Call::Losses { service, hosts } => {

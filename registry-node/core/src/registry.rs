@@ -169,30 +169,6 @@ impl Core {
         Ok(())
     }
 
-    /// Fails unless every member of the cluster supports feature level `level`. `features` is a plural noun.
-    async fn require_level(&self, level: u32, features: &str) -> Result<(), Error> {
-        if self.has_level(level).await? {
-            return Ok(());
-        }
-        let current = self.watchable.read(Catalog::feature_level);
-        let why = format!(
-            "{features} need feature level {level}, but the cluster is at {current}: upgrade all nodes, and start or \
-             remove those that are stopped"
-        );
-        Err(consensus::Error::Refused { why }.into())
-    }
-
-    /// Returns whether every member of the cluster supports feature level `level`.
-    async fn has_level(&self, level: u32) -> Result<bool, Error> {
-        let supported = || self.watchable.read(Catalog::feature_level) >= level;
-        if !supported() {
-            // This node may be behind, or the cluster may be new.
-            self.fresh(Consistency::Linearizable, 0).await?;
-            self.consensus.await_initial_level(Instant::now() + self.limits.call_timeout).await?;
-        }
-        Ok(supported())
-    }
-
     /// Wraps `value` with the current header.
     fn answer<T>(&self, value: T) -> Answer<T> {
         self.read(|_| value)

@@ -20,7 +20,7 @@ use std::{
 use failpoints::Bug;
 use futures_util::future::try_join_all;
 use registry_catalog::{
-    Catalog, LEVEL_8, Outcome, Proposal,
+    Outcome, Proposal,
     keys::{EXPIRE_MAX, KeyCommand, KeyResult, Session, Timer},
 };
 use serde_json::json;
@@ -149,9 +149,6 @@ impl SessionKeeper {
     /// Commits the remaining times that are due to be recorded, as many as fit in one command.
     async fn record_remaining(&self) -> Result<(), Error> {
         let term = self.consensus.confirmed_term().ok_or(Error::NoLeader)?;
-        if self.watchable.read(Catalog::feature_level) < LEVEL_8 {
-            return Ok(());
-        }
         let _recording = self.recording.lock().await;
         let due = self.with_table(term, |table| table.deadlines.take_due(EXPIRE_MAX, Instant::now()))?;
         if due.is_empty() {

@@ -23,9 +23,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use registry_catalog::{
-    Catalog, InstanceId, LEVEL_9, Participant, Phase, Refusal, ServiceName, Spec, tables::Table,
-};
+use registry_catalog::{Catalog, InstanceId, Participant, Phase, Refusal, ServiceName, Spec, tables::Table};
 use serde::{Deserialize, Serialize};
 
 use self::{budget::ReadySets, tables::Served};
@@ -311,8 +309,8 @@ impl Tracker {
         }
         let fits = self.has_room_for(ack);
         let Some(entry) = self.entries.get_mut(&ack.id) else { return Ok((Receipt::NotJoined, None)) };
-        // A balancer that has joined below feature level 9 joins again, which records its place.
-        if entry.is_balancer() && entry.participant.presence.is_none() && catalog.feature_level() >= LEVEL_9 {
+        // A balancer whose stored entry has no place joins again, which records one.
+        if entry.is_balancer() && entry.participant.presence.is_none() {
             return Ok((Receipt::NotJoined, None));
         }
         if ack.seq < entry.seen {

@@ -1,5 +1,5 @@
 //! Derives one state for each host, from what the leader hears of its node, its balancer and its supervisors. The types travel
-//! between nodes from feature level 10.
+//! between nodes.
 
 use std::{
     collections::{BTreeMap, BTreeSet},

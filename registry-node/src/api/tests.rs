@@ -110,26 +110,3 @@ async fn scrape_omits_instances_while_the_queue_is_busy() {
     assert!(other.await.is_ok());
     assert_eq!(scrape().await, [true, true]);
 }
-
-/// An older member could not apply the commands of the deploy API.
-#[tokio::test]
-async fn deploy_calls_are_unsupported_at_feature_level_0() {
-    let SingleNode { config, consensus, watchable, metrics, dir: _dir, .. } =
-        SingleNode::start(Config { feature_level: 0, ..Config::default() }).await;
-    let (keeper, _queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics.clone());
-    let limits = Arc::new(config.limits);
-    let router = router(Registry::new(consensus, watchable, keeper, limits.clone()), metrics, limits);
-    for (method, path) in [
-        ("PUT", "/v1/balancers/1"),
-        ("DELETE", "/v1/balancers/1"),
-        ("POST", "/v1/instances/a/drain"),
-        ("PATCH", "/v1/services/web/settings"),
-        ("GET", "/v1/settings"),
-    ] {
-        let request = Request::builder().method(method).uri(path).body(Body::empty()).expect("a request");
-        let answer = router.clone().oneshot(request).await.expect("a response");
-        assert_eq!(answer.status(), StatusCode::CONFLICT, "{path}");
-        let body = to_bytes(answer.into_body(), usize::MAX).await.expect("the body is complete");
-        assert!(String::from_utf8_lossy(&body).contains(r#""code":"UNSUPPORTED""#), "{body:?}");
-    }
-}

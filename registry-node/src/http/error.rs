@@ -58,11 +58,7 @@ pub fn wire(error: &Error) -> Wire {
             (Code::ResourceExhausted, StatusCode::INSUFFICIENT_STORAGE, "disk full")
         }
         Error::Unsupported { .. } => (Code::Unimplemented, StatusCode::NOT_IMPLEMENTED, "not supported"),
-        Error::UpgradeIncomplete
-        | Error::TokensUnsupported
-        | Error::KeysUnsupported
-        | Error::TablesUnsupported
-        | Error::NeedsLevel { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "not supported"),
+        Error::NeedsLevel { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "not supported"),
         Error::Unauthenticated { .. } => {
             (Code::Unauthenticated, StatusCode::UNAUTHORIZED, "not authenticated")
         }

@@ -24,7 +24,7 @@ use std::{
 
 use flux_input::shell;
 use flux_records::history::DataSource;
-use registry_catalog::lineage::REVISION_GAP;
+use registry_catalog::{FEATURE_LEVEL_MIN, Provenance, lineage::REVISION_GAP};
 use registry_core::consensus::{Address, EntryId, Identity, NewCluster, StoreReport, force_new_cluster};
 use registry_storage::{StoreKind, hold};
 use rustix::fs::{CWD, Mode, OFlags, RenameFlags, renameat_with};
@@ -152,6 +152,9 @@ impl Plan {
         let term = report.vote.map_or(0, |vote| vote.term).max(report.last().map_or(0, |last| last.term));
         let revision = catalog.revision().saturating_add(REVISION_GAP);
         let mut beginning = catalog.clone();
+        // The lost nodes may have reached this level, so its revisions and fencing tokens must skip ahead too.
+        beginning
+            .raise_level(FEATURE_LEVEL_MIN, &Provenance { by: "registry".into(), ..Provenance::default() });
         beginning.set_source(&DataSource { cluster_id: survivor.cluster_id.clone(), index: last.index + 1 });
         beginning.skip_to(revision);
         beginning.descend_from(&survivor.cluster_id);

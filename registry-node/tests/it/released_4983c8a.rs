@@ -15,7 +15,7 @@ use serde_json::json;
 use tempfile::TempDir;
 
 use super::fixtures::{self, NOT_STORED, assert_has, with_keys};
-use super::node::{Cluster, until};
+use super::node::Cluster;
 use super::offline::{inspected, registry_node};
 use super::wire::call;
 
@@ -49,7 +49,7 @@ async fn backup_is_restored_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn cluster_at_feature_level_0_opens_whole_and_raises_its_level() {
+async fn cluster_at_feature_level_0_opens_whole_and_raises_its_level_without_the_third_member() {
     let data = unpack_level_0(&[1, 2]);
     let mut cluster = Cluster::prepare_with(Some(data.path()), 3, |_, peers| {
         vec![format!("--peer-override=1={},2={},3={}", peers[0], peers[1], peers[2])]
@@ -58,9 +58,7 @@ async fn cluster_at_feature_level_0_opens_whole_and_raises_its_level() {
     cluster.wait_ready().await;
     let leader = cluster.leader().await;
     let rest = &cluster.nodes[leader].rest;
-    assert_has_instances(rest).await;
-    assert_eq!(call("DELETE", &format!("{rest}/v1/members/3"), "").await.status, 200);
-    await_keys(rest).await;
+    assert_stores_a_key(rest).await;
     assert_has_instances(rest).await;
 }
 
@@ -69,8 +67,10 @@ async fn survivor_at_feature_level_0_is_recovered_whole() {
     let data = unpack_level_0(&[1]);
     let recovered = registry_node(&["recover", &data.path().join("node-1").to_string_lossy(), "--yes"]);
     assert!(recovered.status.success(), "{recovered:?}");
+    let stored = inspected(&data.path().join("node-1"), "--catalog").1;
+    assert_eq!(stored[0]["feature_level"], 10);
     let cluster = Cluster::start_on(Some(data.path()), 1, &[]).await;
-    await_keys(&cluster.nodes[0].rest).await;
+    assert_stores_a_key(&cluster.nodes[0].rest).await;
     assert_has_instances(&cluster.nodes[0].rest).await;
 }
 
@@ -92,9 +92,7 @@ async fn assert_has_instances(rest: &str) {
     assert_has(&found, &expected["native"]["/v1/instances"], NOT_STORED, "instances");
 }
 
-/// Keys need a higher feature level.
-async fn await_keys(rest: &str) {
-    let url = format!("{rest}/v1/key?key=a");
-    until("the cluster stores a key", async || call("PUT", &url, r#"{"value":""}"#).await.status == 200)
-        .await;
+/// Keys need a higher feature level than 0.
+async fn assert_stores_a_key(rest: &str) {
+    assert_eq!(call("PUT", &format!("{rest}/v1/key?key=a"), r#"{"value":""}"#).await.status, 200);
 }

@@ -1,5 +1,5 @@
-//! Restores that are interrupted, repeated, or sent to an older cluster. The node runs in the test's process, so that the
-//! test can choose its feature level and lose its responses.
+//! Restores that are interrupted or repeated. The node runs in the test's process, so that the test can lose its
+//! responses.
 
 mod keys;
 mod rules;
@@ -24,7 +24,6 @@ use tokio::net::TcpListener;
 
 use super::ctl::ctl;
 use super::node::Cluster;
-use super::wire::call;
 
 /// What happens to the calls of one gRPC method.
 #[derive(Clone, Copy)]
@@ -36,10 +35,10 @@ enum Fault {
     FailSecondSettings,
 }
 
-/// Starts a node at feature `level`, and returns its URL.
-async fn serve(level: u32, fault: Fault) -> (String, TempDir) {
+/// Starts a node, and returns its URL.
+async fn serve(fault: Fault) -> (String, TempDir) {
     let SingleNode { config, consensus, watchable, metrics, dir, .. } =
-        SingleNode::start(Config { feature_level: level, ..Config::default() }).await;
+        SingleNode::start(Config::default()).await;
     let (keeper, _) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics.clone());
     let limits = Arc::new(config.limits);
     let registry = Registry::new(consensus, watchable.clone(), keeper, limits.clone());
@@ -71,8 +70,8 @@ async fn serve(level: u32, fault: Fault) -> (String, TempDir) {
 }
 
 /// Saves a backup of a cluster with one instance and whatever `fill` adds, and returns its path.
-async fn backup(dir: &TempDir, flags: &[&str], fill: impl AsyncFnOnce(&str)) -> String {
-    let cluster = Cluster::start(1, flags).await;
+async fn backup(dir: &TempDir, fill: impl AsyncFnOnce(&str)) -> String {
+    let cluster = Cluster::start(1, &[]).await;
     let (node, file) = (&cluster.nodes[0].rest, dir.path().join("backup").display().to_string());
     ctl(node, &["register", "web", "--id", "a", "--url", "http://10.0.0.7:80", "--ttl", "1h"])
         .await
@@ -93,79 +92,25 @@ async fn put_row(node: &str, value: &str) {
 
 #[tokio::test]
 async fn resumed_restore_has_all_settings_of_a_service() {
-    let (node, dir) = serve(4, Fault::FailSecondSettings).await;
-    let file = backup(&dir, &[], set_min_drain).await;
+    let (node, dir) = serve(Fault::FailSecondSettings).await;
+    let file = backup(&dir, set_min_drain).await;
     ctl(&node, &["snapshot", "restore", &file]).await;
     ctl(&node, &["snapshot", "restore", "--keep", &file]).await.expect(0, "");
     assert_eq!(ctl(&node, &["service", "get", "web", "-o", "json"]).await.json()["min_drain_ms"], 70_000);
 }
 
 #[tokio::test]
-async fn route_with_request_buffering_needs_level_9() {
-    let (old, dir) = serve(8, Fault::None).await;
-    let set = ["service", "set", "web", "--route", "a.test", "--buffer-requests"];
-    let file = backup(&dir, &[], async |node| {
-        ctl(node, &set).await.expect(0, "");
-    })
-    .await;
-    for command in [&set[..], &["snapshot", "restore", &file]] {
-        let refused = ctl(&old, command).await;
-        assert!(refused.err.contains("need feature level 9"), "{refused:?}");
-    }
-
-    let (new, _dir) = serve(9, Fault::None).await;
-    ctl(&new, &["snapshot", "restore", &file]).await.expect(0, "");
-    assert_eq!(
-        ctl(&new, &["routes", "-o", "json"]).await.json()["routes"][0]["action"],
-        "web, buffer requests"
-    );
-}
-
-#[tokio::test]
 async fn first_batch_is_repeated_after_a_lost_response() {
-    let (node, dir) = serve(4, Fault::LoseRestoreResponse).await;
-    let file = backup(&dir, &[], async |_| ()).await;
+    let (node, dir) = serve(Fault::LoseRestoreResponse).await;
+    let file = backup(&dir, async |_| ()).await;
     ctl(&node, &["snapshot", "restore", &file]).await.expect(0, "");
     ctl(&node, &["snapshot", "restore", &file]).await.expect(6, "the cluster holds 1 instances");
 }
 
 #[tokio::test]
-async fn older_cluster_refuses_a_newer_backup_before_any_change() {
-    let (node, dir) = serve(3, Fault::None).await;
-    let consul = testkit::ports::free_address();
-    let grpc_check = async |_: &str| {
-        let service =
-            r#"{"Name":"db","Address":"127.0.0.1","Port":1,"Check":{"GRPC":"127.0.0.1:1","Interval":"1h"}}"#;
-        assert_eq!(
-            call("PUT", &format!("http://{consul}/v1/agent/service/register"), service).await.status,
-            200
-        );
-    };
-    let refused = async |file: String, need: &str| {
-        ctl(&node, &["snapshot", "restore", &file]).await.expect(6, need).expect(6, "nothing was restored");
-        ctl(&node, &["get", "a"]).await.expect(3, "");
-    };
-    refused(backup(&dir, &[], set_min_drain).await, "it has minDrain").await;
-    refused(backup(&dir, &[], async |node| put_row(node, "1").await).await, "it has certificates").await;
-    refused(
-        backup(&dir, &[&format!("--consul={consul}"), "--run-checks"], grpc_check).await,
-        "health checks",
-    )
-    .await;
-
-    let shift = async |node: &str| {
-        for shares in ["v1=100", "v2=100"] {
-            ctl(node, &["service", "set", "web", "--traffic", shares]).await.expect(0, "");
-        }
-    };
-    let file = backup(&dir, &[], shift).await;
-    ctl(&node, &["snapshot", "restore", &file]).await.expect(0, "skipped the previous shares of web");
-}
-
-#[tokio::test]
 async fn rows_are_kept_or_replaced() {
-    let (node, dir) = serve(4, Fault::None).await;
-    let file = backup(&dir, &[], async |node| put_row(node, "saved").await).await;
+    let (node, dir) = serve(Fault::None).await;
+    let file = backup(&dir, async |node| put_row(node, "saved").await).await;
     let client = Client::connect([&node]).expect("a client");
     let value = async || {
         let mut rows = client.read_table(Table::Certificates, "").await.expect("a read").rows;

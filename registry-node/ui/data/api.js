@@ -99,20 +99,6 @@ export async function call(target, options = {}) {
   }
 }
 
-/**
- * Returns the result of `request`, or undefined if the cluster's feature level is too low for it.
- * @template T
- * @param {Promise<T>} request
- */
-export async function unlessUnsupported(request) {
-  try {
-    return await request;
-  } catch (error) {
-    if (ApiError.from(error).code !== "UNSUPPORTED") throw error;
-    return undefined;
-  }
-}
-
 /** Returns the node's metrics in Prometheus's text format. */
 export async function readMetrics() {
   return (await send("../metrics", { signal: AbortSignal.timeout(TIMEOUT_MS), accept: "text/plain" })).text();

@@ -1,7 +1,7 @@
 // Polls the hosts that should run each service, and the routes that have no instance.
 
 /** @import { Polled } from "./polls.js" */
-import { call, unlessUnsupported } from "./api.js";
+import { call } from "./api.js";
 import { session } from "./session.js";
 
 /**
@@ -19,14 +19,14 @@ import { session } from "./session.js";
  * @returns {Polled<Map<string, Availability>>}
  */
 export const pollAvailability = (service = "") =>
-  session.polls.get(`availability ${service}`, { everyMs: 2000, load: async () => (await unlessUnsupported(load(service))) ?? new Map() });
+  session.polls.get(`availability ${service}`, { everyMs: 2000, load: () => load(service) });
 
 /**
  * Every view polls this, so the interval is longer.
  * @returns {Polled<UnservedRoutes[]>}
  */
 export const pollUnservedRoutes = () =>
-  session.polls.get("unserved-routes", { everyMs: 5000, load: async () => (await unlessUnsupported(call("unserved-routes")))?.services ?? [] });
+  session.polls.get("unserved-routes", { everyMs: 5000, load: async () => (await call("unserved-routes")).services ?? [] });
 
 /** @param {string} service */
 async function load(service) {

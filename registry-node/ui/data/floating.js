@@ -3,7 +3,7 @@
 /** @import { Polled } from "./polls.js" */
 /** @import { Participant } from "./types.js" */
 import { compareNames } from "../format.js";
-import { call, unlessUnsupported } from "./api.js";
+import { call } from "./api.js";
 import { session } from "./session.js";
 
 const KEY_PREFIX = "float/";
@@ -42,7 +42,7 @@ export const pollFloatingAddresses = () => session.polls.get("floating addresses
  */
 async function load(previous = []) {
   /** @type {{ participant: Participant, problems?: { key: string, reason?: string }[] }[]} */
-  const reports = (await unlessUnsupported(call(`reports?${new URLSearchParams({ table: "claims", prefix: KEY_PREFIX })}`)))?.reports ?? [];
+  const reports = (await call(`reports?${new URLSearchParams({ table: "claims", prefix: KEY_PREFIX })}`)).reports ?? [];
   /** @type {Map<string, Candidate[]>} */
   const byAddress = new Map();
   for (const { participant, problems = [] } of reports) {

@@ -1,7 +1,7 @@
 // Polls the hosts that `registryctl init` and `join` have set up.
 
 /** @import { Polled } from "./polls.js" */
-import { call, unlessUnsupported } from "./api.js";
+import { call } from "./api.js";
 import { administersCluster, readsServices } from "./grants.js";
 import { session } from "./session.js";
 
@@ -20,7 +20,7 @@ export const pollHosts = () => session.polls.get("hosts", { everyMs: INTERVAL_MS
 async function loadHosts() {
   if (!readsServices(session.identity)) return [];
   /** @type {{ hosts?: Host[], states?: HostStatus[] }} */
-  const { hosts = [], states = [] } = await unlessUnsupported(call(`hosts?brief=${!administersCluster(session.identity)}&states=true`)) ?? {};
+  const { hosts = [], states = [] } = await call(`hosts?brief=${!administersCluster(session.identity)}&states=true`);
   return hosts.map((host) => ({ ...host, ...states.find(({ name }) => name === host.name) }));
 }
 
@@ -32,6 +32,6 @@ export const pollStoppedBalancers = () => session.polls.get("absent-balancers", 
 
 async function loadStoppedBalancers() {
   /** @type {AbsentBalancer[]} */
-  const balancers = (await unlessUnsupported(call("absent-balancers")))?.balancers ?? [];
+  const balancers = (await call("absent-balancers")).balancers ?? [];
   return balancers.filter(({ stopped }) => stopped);
 }

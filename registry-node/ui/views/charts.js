@@ -53,7 +53,6 @@ const MEASURES = [
  */
 export function trafficCharts(service, options = {}) {
   const polled = pollTraffic(service);
-  if (polled.error?.code === "UNSUPPORTED") return empty("Traffic is counted once all nodes of the registry are upgraded.");
   return whenLoaded(polled, (list) => charts(list, options));
 }
 

@@ -1,15 +1,8 @@
 use std::{fs, sync::Arc};
 
 use expect_test::expect;
-use registry_catalog::{InstanceId, ServiceName, Spec};
 
 use super::*;
-use crate::{
-    config::Config,
-    consensus::test_support::SingleNode,
-    lease::LeaseKeeper,
-    registry::{Caller, Client, Error, Gate, Registry},
-};
 
 const TOKEN: &str = "0123456789abcdef0123456789abcdef";
 
@@ -118,25 +111,4 @@ fn an_address_gets_the_grants_of_every_network_that_contains_it() {
         let grants = identity.map(|identity| identity.grants().to_strings().join(" "));
         assert_eq!(grants.unwrap_or_default(), expected, "{address}");
     }
-}
-
-/// Older members could not apply a proposal with an identity or a guard.
-#[tokio::test]
-async fn grants_apply_below_feature_level_2_without_changing_the_log() {
-    let SingleNode { config, consensus, watchable, metrics, dir: _dir, .. } =
-        SingleNode::start(Config { feature_level: 0, ..Config::default() }).await;
-    let (keeper, _queue) = LeaseKeeper::new(consensus.clone(), watchable.clone(), metrics);
-    let owner = Registry::new(consensus, watchable, keeper, Arc::new(config.limits));
-    let gate =
-        Gate::start(owner.clone(), open(TOKEN.as_bytes(), &["127.0.0.1=register:web"]).expect("valid"));
-    gate.ready().await.expect("the node is the leader");
-    let client = Client { credential: Credential::Absent, address: "127.0.0.1".parse().ok() };
-    let anonymous = gate.authenticate(client, "register").await.expect("the address has a grant");
-    let register = async |registry: &Registry, id: &str, service: &str| {
-        let (id, service) = (InstanceId::new(id).expect("valid"), ServiceName::new(service).expect("valid"));
-        registry.register(Spec::new(id, service, "http://127.0.0.1:1"), None, Caller::default()).await
-    };
-    register(&owner, "pay-1", "pay").await.expect("the handle is unrestricted");
-    assert!(matches!(register(&anonymous, "pay-1", "web").await, Err(Error::PermissionDenied { .. })));
-    assert_eq!(register(&anonymous, "web-1", "web").await.expect("allowed").value.changed.identity, "");
 }

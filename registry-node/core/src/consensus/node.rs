@@ -11,6 +11,7 @@ use std::{
 
 use flux_input::command;
 use openraft::{Raft, ServerState, async_runtime::watch::WatchReceiver};
+use registry_catalog::{Catalog, FEATURE_LEVEL_MIN};
 use tokio::{task::JoinHandle, time::Instant};
 use tokio_util::task::TaskTracker;
 
@@ -71,6 +72,8 @@ pub struct Node {
     /// The vote of the newest leader that has called this node while its disk hung.
     caller: ordered_watch::Sender<Option<Vote>>,
     applied: ordered_watch::Receiver<Option<LogId>>,
+    /// Whether the applied feature level is at least [`FEATURE_LEVEL_MIN`].
+    has_min_level: ordered_watch::Sender<bool>,
     quarantine: Quarantine,
     /// The reason why this node has halted, if it has.
     halted: OnceLock<String>,
@@ -93,6 +96,8 @@ impl Node {
         let (leads, lead) = ordered_watch::channel(LeaderState::Nowhere);
         let (caller, callers) = ordered_watch::channel(None);
         tracker.spawn(scoped(track_leader(raft.clone(), settings.id, callers, leads)));
+        let (has_min_level, _) =
+            ordered_watch::channel(watchable.read(Catalog::feature_level) >= FEATURE_LEVEL_MIN);
         let (halted, started) = (OnceLock::new(), Instant::now());
         Arc::new(Self {
             settings,
@@ -102,6 +107,7 @@ impl Node {
             lead,
             caller,
             applied,
+            has_min_level,
             quarantine,
             halted,
             started,
@@ -153,6 +159,38 @@ impl Node {
     /// The id of the last applied entry.
     pub fn applied(&self) -> &ordered_watch::Receiver<Option<LogId>> {
         &self.applied
+    }
+
+    /// Returns whether the last applied entry is one that this node has appended as the leader in `term`.
+    pub fn has_applied_own_entry(&self, term: u64) -> bool {
+        self.applied.borrow().is_some_and(|id| id.leader_id.term == term && id.leader_id.node_id == self.id())
+    }
+
+    /// Returns whether this node has applied [`FEATURE_LEVEL_MIN`]. Until then it serves no reads, accepts no writes and
+    /// does none of the leader's work, so no other code needs to know of the lower levels.
+    pub fn has_min_level(&self) -> bool {
+        *self.has_min_level.borrow()
+    }
+
+    /// Records that this node has applied [`FEATURE_LEVEL_MIN`].
+    pub fn note_min_level(&self) {
+        self.has_min_level.send_replace(true);
+    }
+
+    /// Waits until this node has applied [`FEATURE_LEVEL_MIN`].
+    pub async fn await_min_level(&self, deadline: Instant) -> Result<(), Error> {
+        if !self.has_min_level() {
+            let mut has_min_level = self.has_min_level.subscribe();
+            let _ = tokio::time::timeout_at(deadline, has_min_level.wait_for(|has| *has)).await; // checked below
+        }
+        match self.has_min_level() {
+            true => Ok(()),
+            false => Err(Error::NotReady {
+                why: format!(
+                    "the leader has not raised the cluster to feature level {FEATURE_LEVEL_MIN} yet"
+                ),
+            }),
+        }
     }
 
     pub fn quarantine(&self) -> &Quarantine {

@@ -82,6 +82,7 @@ impl Reads {
             match attempt {
                 Ok(index) => {
                     self.await_applied(index, deadline).await?;
+                    self.node.await_min_level(deadline).await?;
                     self.caught_up.store(true, Ordering::Release);
                     return Ok(());
                 }

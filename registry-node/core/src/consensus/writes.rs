@@ -5,7 +5,7 @@ pub mod proposer;
 
 use std::sync::Arc;
 
-use registry_catalog::{Effect, NAME_BYTES_MAX, Proposal, Provenance};
+use registry_catalog::{Command, Effect, NAME_BYTES_MAX, Proposal, Provenance};
 use tokio::{
     sync::{mpsc, oneshot},
     time::Instant,
@@ -60,6 +60,10 @@ impl Writes {
         if let Err(error) = self.node.check_serving() {
             return reply.send(Err(error));
         }
+        if !self.node.has_min_level() && !matches!(encoded.proposal.command, Command::SetFeatureLevel { .. })
+        {
+            return reply.send(Err(Error::NoLeader));
+        }
         match *self.node.lead().borrow() {
             // Earlier proposals occupy every proposer slot until the quorum is back, so do not queue behind them.
             LeaderState::Here { .. }
@@ -76,6 +80,9 @@ impl Writes {
     /// Replicates a proposal if this node leads; [`Error::NoLeader`] if it does not.
     pub async fn propose_here(&self, proposal: Proposal) -> Result<Effect, Error> {
         self.node.quarantine().check()?;
+        if !self.node.has_min_level() {
+            return Err(Error::NoLeader);
+        }
         let (reply, outcome) = oneshot::channel();
         self.proposer.submit(EncodedProposal::new(proposal), Reply::One(reply));
         answered(outcome).await
@@ -84,7 +91,7 @@ impl Writes {
     /// Replicates several proposals if this node leads. Returns one outcome for each, in order.
     pub async fn propose_all_here(&self, proposals: Vec<EncodedProposal>) -> Vec<Result<Effect, Error>> {
         // A corrupt catalog would give wrong outcomes. The forwarding node is healthy and can wait for the next leader.
-        if self.node.quarantine().is_on() {
+        if self.node.quarantine().is_on() || !self.node.has_min_level() {
             return vec![Err(Error::NoLeader); proposals.len()];
         }
         let (replies, mut outcomes) = mpsc::unbounded_channel();

@@ -11,9 +11,7 @@ use std::{
     time::Duration,
 };
 
-use registry_catalog::{
-    Catalog, Command, Effect, EventKind, Health, InstanceId, LEVEL_4, Outcome, Proposal, Record,
-};
+use registry_catalog::{Command, Effect, EventKind, Health, InstanceId, Outcome, Proposal, Record};
 use serde_json::json;
 use tokio::{
     sync::oneshot,
@@ -140,11 +138,8 @@ impl CheckKeeper {
         timeout(CALL_TIMEOUT, decided).await.unwrap_or_else(|_| Err(timed_out()))
     }
 
-    /// Stores the output of a report that does not change the health, if the cluster's feature level allows it.
+    /// Stores the output of a report that does not change the health.
     pub(super) async fn explain(&self, term: u64, report: &Report) -> Result<bool, Error> {
-        if self.0.watchable.read(Catalog::feature_level) < LEVEL_4 {
-            return Ok(true);
-        }
         let Report { id, reg_rev, check, health, output, .. } = report;
         let step = |deadlines: &mut Deadlines, _| deadlines.explain(id, *reg_rev, check, *health, output);
         let decided = self.decide(term, Some((report, Subject::Output)), step);

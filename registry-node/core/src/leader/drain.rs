@@ -85,7 +85,7 @@ impl Inner {
                         DrainKind::Retirement => {
                             Command::Retire { term, id: id.clone(), reg_rev: record.reg_rev, ready }
                         }
-                        DrainKind::Operator | DrainKind::OlderOwner => {
+                        DrainKind::Operator => {
                             Command::Drain { term, id: id.clone(), reg_rev: record.reg_rev, ready }
                         }
                     };

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use registry_catalog::{Command, LEVEL_8, Outcome, Proposal, lineage::LineageCommand};
+use registry_catalog::{Command, Outcome, Proposal, lineage::LineageCommand};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use tracing::{debug, error};
@@ -69,7 +69,7 @@ impl Inner {
                 begun = None;
             }
             let term = self.consensus.confirmed_term();
-            if term.is_none() || self.watchable.read(|catalog| catalog.feature_level() < LEVEL_8) {
+            if term.is_none() {
                 continue;
             }
             let due = async {

@@ -36,9 +36,19 @@ pub enum Call {
     /// Returns [`Response::Participants`].
     ListParticipants,
     /// Returns [`Response::Verdict`].
-    Wait { barrier: Barrier, cause: Cause, hold: Duration },
+    Wait {
+        barrier: Barrier,
+        cause: Cause,
+        hold: Duration,
+    },
     /// Returns [`Response::Draining`] or [`Response::Budget`].
-    Drain { id: InstanceId, reg_rev: Option<u64>, force: bool, cause: Cause, hold: Duration },
+    Drain {
+        id: InstanceId,
+        reg_rev: Option<u64>,
+        force: bool,
+        cause: Cause,
+        hold: Duration,
+    },
     /// Returns [`Response::Rotation`].
     Rotation(InstanceId),
     /// Returns [`Response::Rotations`].
@@ -48,41 +58,60 @@ pub enum Call {
     /// Returns [`Response::Status`]. Every node serves it.
     Status,
     /// Returns [`Response::Moved`]. It must not be repeated.
-    MoveLeader { to: Option<u64> },
-    /// Returns [`Response::Checked`]. Needs feature level 3.
+    MoveLeader {
+        to: Option<u64>,
+    },
+    /// Returns [`Response::Checked`].
     Check(CheckCall),
-    /// Returns [`Response::Readers`]. Every node serves it. Needs feature level 4.
+    /// Returns [`Response::Readers`]. Every node serves it.
     Readers(ServiceName),
-    /// Returns [`Response::Receipt`]. Needs feature level 4, like the calls below.
+    /// Returns [`Response::Receipt`].
     Report(Acknowledgement, Box<Extension>),
     /// Returns [`Response::TableVerdict`].
-    WaitTable { barrier: TableBarrier, hold: Duration },
+    WaitTable {
+        barrier: TableBarrier,
+        hold: Duration,
+    },
     /// Returns [`Response::Reports`].
-    ListReports { table: Option<Table>, prefix: String },
+    ListReports {
+        table: Option<Table>,
+        prefix: String,
+    },
     /// Returns [`Response::Traffic`].
     Traffic(TrafficFilter),
-    /// Returns [`Response::Rollout`].
-    Rollout(Box<RolloutCall>),
-    /// A [`RolloutCall`] in JSON, which has the fields that bincode omits. Returns [`Response::Json`]. Needs feature
-    /// level 5.
+    Unused(Unused),
+    /// A [`RolloutCall`] in JSON. Returns [`Response::Json`].
     Json(String),
-    /// [`Call::Report`] with the observations of its traffic. Needs feature level 5.
+    /// [`Call::Report`] with the observations of its traffic.
     ObservedReport(Acknowledgement, Box<Extension>, Vec<(usize, Observations)>),
-    /// Returns [`Response::UnservedRoutes`]. Needs feature level 5, like the call below.
+    /// Returns [`Response::UnservedRoutes`].
     UnservedRoutes,
     /// A call about the output of a service's programs.
     Logs(ServiceName, Box<LogCall>),
-    /// Returns [`Response::Renewed`]. Needs feature level 7.
+    /// Returns [`Response::Renewed`].
     RenewSession(String),
-    /// [`Call::ObservedReport`] with the details of its extension. Needs feature level 9, like the call below.
+    /// [`Call::ObservedReport`] with the details of its extension.
     DetailedReport(Acknowledgement, Box<Extension>, Vec<(usize, Observations)>, Details),
     /// Returns [`Response::Losses`].
-    Losses { service: Option<ServiceName>, hosts: BTreeSet<String> },
-    /// Like [`Call::Drain`], from the instance's owner. Needs feature level 10.
-    Retire { id: InstanceId, reg_rev: Option<u64>, force: bool, cause: Cause, hold: Duration },
-    /// Returns [`Response::HostStates`]. Needs feature level 10.
+    Losses {
+        service: Option<ServiceName>,
+        hosts: BTreeSet<String>,
+    },
+    /// Like [`Call::Drain`], from the instance's owner.
+    Retire {
+        id: InstanceId,
+        reg_rev: Option<u64>,
+        force: bool,
+        cause: Cause,
+        hold: Duration,
+    },
+    /// Returns [`Response::HostStates`].
     HostStates(Vec<ExpectedHost>),
 }
+
+/// Keeps the place of a variant that was removed, because bincode encodes a variant by its position.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Unused {}
 
 /// A call to the leader's relay. A page is an encoded `LogPage`, which the leader does not read.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -105,9 +134,9 @@ pub enum RolloutCall {
     Follow { service: ServiceName, report: FollowerReport, known: u64, holds: bool },
     /// Returns [`RolloutResponse::Progress`], with one entry for each service.
     Progress(Vec<ServiceName>),
-    /// Returns [`RolloutResponse::Placements`], from after the key `after`. Needs feature level 5.
+    /// Returns [`RolloutResponse::Placements`], from after the key `after`.
     Placements { service: Option<ServiceName>, after: String },
-    /// Returns [`RolloutResponse::Expired`]. Needs feature level 8.
+    /// Returns [`RolloutResponse::Expired`].
     Expired(InstanceId),
 }
 
@@ -128,7 +157,7 @@ pub enum RolloutResponse {
         page: Vec<Placement>,
         more: bool,
     },
-    /// Like [`RolloutResponse::Refused`], because of lost balancers. Needs feature level 8, like the variants below.
+    /// Like [`RolloutResponse::Refused`], because of lost balancers.
     LostBalancers(String),
     /// The instance, if a balancer serves it although its lease has expired.
     Expired(Option<ExpiredInstance>),
@@ -175,7 +204,7 @@ pub enum Response {
     TableVerdict(TableVerdict),
     Reports(Vec<ParticipantReport>),
     Traffic(TrafficList),
-    Rollout(Box<RolloutResponse>),
+    Unused(Unused),
     /// A [`RolloutResponse`] in JSON.
     Json(String),
     UnservedRoutes(Vec<UnservedRoutes>),

@@ -11,7 +11,7 @@ use std::{
 
 use flux_input::command;
 use futures_util::future::join_all;
-use registry_catalog::{Grants, LEVEL_4, Role, ServiceName, fold_name};
+use registry_catalog::{Grants, Role, ServiceName, fold_name};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -132,13 +132,12 @@ impl Coordinator {
 
     /// Describes the recent readers of `service` on all nodes, unless its least drain time covers their caches.
     pub async fn readers_warning(&self, service: &ServiceName) -> Option<String> {
-        let (level, min_drain) =
-            self.0.watchable.read(|catalog| (catalog.feature_level(), catalog.settings().min_drain(service)));
+        let min_drain = self.0.watchable.read(|catalog| catalog.settings().min_drain(service));
         if min_drain >= ReadApi::Eureka.cache_time() {
             return None;
         }
         let (own, members) = (self.0.consensus.header(0, 0).node_id, self.0.consensus.members());
-        let others = members.iter().filter(|member| member.id != own && level >= LEVEL_4);
+        let others = members.iter().filter(|member| member.id != own);
         let calls = others.map(|member| self.call(member, Call::Readers(service.clone()), ANSWER_TIMEOUT));
         let mut readers = self.own_readers(service);
         for reply in join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten() {

@@ -151,11 +151,7 @@ impl Inner {
         Ok(serde_json::to_string(&response).expect("the fields are plain data"))
     }
 
-    pub(super) async fn serve_rollout(
-        &self,
-        term: u64,
-        call: &RolloutCall,
-    ) -> Result<RolloutResponse, Error> {
+    async fn serve_rollout(&self, term: u64, call: &RolloutCall) -> Result<RolloutResponse, Error> {
         match call {
             RolloutCall::Request { service, request, cause } => {
                 let response = self.request(term, service, request, cause).await?;

@@ -11,10 +11,11 @@ use std::{
     },
 };
 
-use registry_catalog::{AUTH_LEVEL, Catalog, Role, TokenHash};
+use registry_catalog::{Catalog, Role, TokenHash};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
-use super::{Core, Error, Header, ReadApi};
+use super::{Consistency, Core, Error, Header, ReadApi};
 use crate::{
     access::{self, Access, Credential, Identity, Need, Rejection},
     audit::Entry,
@@ -35,9 +36,7 @@ struct Session {
     identity: Identity,
     /// The last access epoch at which `identity` was known to be current.
     epoch: AtomicU64,
-    /// Whether the cluster had reached [`AUTH_LEVEL`] when the caller was identified.
-    has_auth_level: bool,
-    /// Set if the node had not caught up, so that it may not know of a revocation or of the cluster's feature level.
+    /// Set if the node had not caught up, so that it may not know of a revocation.
     behind: Option<consensus::Error>,
 }
 
@@ -91,21 +90,19 @@ impl Registry {
     /// Returns the handle of `client`, as far as this node knows its credential.
     pub(super) fn identify(core: &Arc<Core>, access: &Access, client: Client) -> Result<Self, Rejection> {
         let epoch = AtomicU64::new(access.epoch());
-        let (mut has_auth_level, mut behind) = (false, None);
+        let mut behind = None;
         let identity;
         if access.is_enabled() {
             let caught_up = core.consensus.caught_up();
-            (identity, has_auth_level) = core.watchable.read(|catalog| {
-                let identity =
-                    access.identify(client.credential, client.address, catalog, access::now_ms())?;
-                Ok((identity, catalog.feature_level() >= AUTH_LEVEL))
+            identity = core.watchable.read(|catalog| {
+                access.identify(client.credential, client.address, catalog, access::now_ms())
             })?;
-            behind = caught_up.err().filter(|_| identity.is_replicated() || !has_auth_level);
+            behind = caught_up.err().filter(|_| identity.is_replicated());
         } else {
             identity = access.identify_by_address(client.address)?;
         }
         let (core, access) = (core.clone(), access.clone());
-        Ok(Self(Arc::new(Session { core, access, client, identity, epoch, has_auth_level, behind })))
+        Ok(Self(Arc::new(Session { core, access, client, identity, epoch, behind })))
     }
 
     /// Returns a handle that only names the node in proposals and the audit log. It cannot be authorized.
@@ -116,7 +113,6 @@ impl Registry {
             client: Client { credential: Credential::Malformed, address },
             identity: Identity::REGISTRY,
             epoch: AtomicU64::new(u64::MAX),
-            has_auth_level: false,
             behind: None,
         }))
     }
@@ -136,7 +132,7 @@ impl Registry {
         self.0.core.header()
     }
 
-    /// Returns the history position that covers everything read so far. It is empty below feature level 8.
+    /// Returns the history position that covers everything read so far.
     pub fn history_position(&self) -> String {
         self.0.core.history()
     }
@@ -147,6 +143,19 @@ impl Registry {
         if let Some(address) = client.address {
             core.deploys.coordinator.note_read((api, address.to_canonical()), identity.grants(), service);
         }
+    }
+
+    /// Fails unless the cluster has reached the feature level `level`, which `feature` needs. Only a level above
+    /// [`FEATURE_LEVEL_MIN`](registry_catalog::FEATURE_LEVEL_MIN) needs this check.
+    pub async fn require_level(&self, level: u32, feature: &'static str) -> Result<(), Error> {
+        let core = &self.0.core;
+        let has_level = || core.watchable.read(Catalog::feature_level) >= level;
+        if !has_level() {
+            // This node may be behind, or the cluster may be new.
+            core.fresh(Consistency::Linearizable, 0).await?;
+            core.consensus.await_initial_level(Instant::now() + core.limits.call_timeout).await?;
+        }
+        if has_level() { Ok(()) } else { Err(Error::NeedsLevel { level, feature }) }
     }
 
     /// Runs expensive work on the node's blocking thread, after the work that is already waiting. Fails as overloaded
@@ -271,17 +280,9 @@ impl Registry {
         })
     }
 
-    /// Returns the identity to record with a change, which is empty unless [`Registry::records_identity`].
+    /// Returns the identity to record with a change, which is empty while authentication is off.
     pub(super) fn recorded_identity(&self) -> &str {
-        if self.records_identity() { self.0.identity.name() } else { "" }
-    }
-
-    /// Returns whether proposals carry the caller's identity and a guard. Members below [`AUTH_LEVEL`] could not apply
-    /// those, but such members check no tokens either.
-    pub(super) fn records_identity(&self) -> bool {
-        let session = &*self.0;
-        session.identity.is_authenticated()
-            && (session.has_auth_level || session.core.watchable.read(Catalog::feature_level) >= AUTH_LEVEL)
+        if self.0.identity.is_authenticated() { self.0.identity.name() } else { "" }
     }
 
     pub(super) fn count_if_anonymous(&self) {

@@ -10,7 +10,7 @@ mod writes;
 
 use failpoints::Bug;
 use registry_catalog::{
-    Invalid, LEVEL_7, Role,
+    Invalid, Role,
     keys::{Keys, check_key},
 };
 
@@ -77,7 +77,6 @@ impl Registry {
 
     /// Waits until a local read of keys satisfies `consistency`.
     async fn fresh_keys(&self, core: &Core, operation: &str, consistency: Consistency) -> Result<(), Error> {
-        core.require_keys().await?;
         core.fresh(if failpoints::is(Bug::StaleKeyRead) { Consistency::Stale } else { consistency }, 0)
             .await?;
         self.check_not_revoked(operation)
@@ -85,11 +84,6 @@ impl Registry {
 }
 
 impl Core {
-    /// Fails unless every member of the cluster supports keys.
-    pub(super) async fn require_keys(&self) -> Result<(), Error> {
-        if self.has_level(LEVEL_7).await? { Ok(()) } else { Err(Error::KeysUnsupported) }
-    }
-
     /// Runs a local query, which returns an index and a value.
     fn read_indexed<T>(&self, query: impl FnOnce(&Keys) -> (u64, T)) -> Answer<KeyRead<T>> {
         self.read(|catalog| {

@@ -10,7 +10,7 @@ mod restore;
 use std::sync::Arc;
 
 use registry_catalog::{
-    Command, Effect, LEVEL_9, Outcome, Refusal, Role, ServiceName,
+    Command, Effect, Outcome, Refusal, Role, ServiceName,
     routes::{Route, RoutesChange, route_key},
     tables::{Row, RowWrite, Table, WRITE_BYTES_MAX, WRITES_MAX},
 };
@@ -91,17 +91,6 @@ impl RoutesQuery {
     }
 }
 
-impl Core {
-    /// Fails unless every node can read `route`. An older node skips a route with an unknown key when it checks that a
-    /// change lifts no policy.
-    async fn require_level_of(&self, route: &Route) -> Result<(), Error> {
-        if protection::has_key(&route.json, "bufferRequests") {
-            self.require_level(LEVEL_9, "routes that buffer requests").await?;
-        }
-        Ok(())
-    }
-}
-
 impl Registry {
     /// Fails unless the caller may change some routes of `service`. Call it before the work of validating them.
     pub fn may_set_routes(&self, service: &ServiceName) -> Result<(), Error> {
@@ -118,9 +107,6 @@ impl Registry {
         let core = self.authorize("set_routes", Need::OneOf(CHANGE_STATUS, Some(&request.service)))?;
         if request.share_host {
             self.require("set_routes", Need::Service(Role::Operate, &request.service))?;
-        }
-        for route in &request.routes {
-            core.require_level_of(route).await?;
         }
         let (request, mut has_begun) = (Arc::new(request), false);
         match Box::pin(self.plan_and_store(core, &request, caller, &mut has_begun)).await {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use flux_records::Notice;
 use flux_records::drain::HostDrain;
 use registry_catalog::{
-    Catalog, Command, Effect, LEVEL_4, LEVEL_5, LEVEL_8, LEVEL_9, Outcome, Refusal, Role, ServiceName,
+    Catalog, Command, Effect, Outcome, Refusal, Role, ServiceName,
     tables::{self, RowWrite, Table, Written},
 };
 use registry_deploys::barriers::{ParticipantReport, TableBarrier, TableVerdict};
@@ -39,9 +39,6 @@ impl Registry {
         let core = self.authorize("write_rows", Need::Certificates)?;
         if table == Table::Pauses && writes.iter().all(|it| HostDrain::host_of(&it.key).is_some()) {
             self.require("write_rows", Need::Admin)?;
-            if !core.has_level(LEVEL_8).await? {
-                return Err(refused("draining a host needs feature level 8: upgrade every node".to_owned()));
-            }
         } else if table != Table::Certificates {
             return Err(refused(format!(
                 "the table {table} cannot be written directly: use the calls for {table}"
@@ -96,7 +93,6 @@ impl Registry {
         caller: Caller,
     ) -> Result<Answer<Written>, Error> {
         tables::validate(table, &writes)?;
-        core.require_tables().await?;
         let command = Command::WriteRows { table, writes: writes.clone() };
         let Effect { revision, outcome } = self.propose_as(core, operation, command, caller).await?;
         match outcome {
@@ -145,29 +141,8 @@ impl Registry {
 }
 
 impl Core {
-    /// Fails unless every member of the cluster supports tables.
-    pub(super) async fn require_tables(&self) -> Result<(), Error> {
-        if self.has_level(LEVEL_4).await? { Ok(()) } else { Err(Error::TablesUnsupported) }
-    }
-
-    /// Fails unless every member of the cluster supports feature level 5.
-    pub(super) async fn require_level_5(&self, feature: &'static str) -> Result<(), Error> {
-        self.require_feature(LEVEL_5, feature).await
-    }
-
-    /// Like [`Core::require_level_5`], for level 9.
-    pub(super) async fn require_level_9(&self, feature: &'static str) -> Result<(), Error> {
-        self.require_feature(LEVEL_9, feature).await
-    }
-
-    /// Fails as unsupported unless the cluster is at the feature level `level`.
-    pub(super) async fn require_feature(&self, level: u32, feature: &'static str) -> Result<(), Error> {
-        if self.has_level(level).await? { Ok(()) } else { Err(Error::NeedsLevel { level, feature }) }
-    }
-
     /// Runs a short query of the tables as a linearizable read.
     pub(super) async fn read_fresh<T>(&self, query: impl FnOnce(&Catalog) -> T) -> Result<Answer<T>, Error> {
-        self.require_tables().await?;
         self.fresh(Consistency::Linearizable, 0).await?;
         Ok(self.read(query))
     }
@@ -179,7 +154,6 @@ impl Core {
         timeout: Duration,
     ) -> Result<Answer<TableVerdict>, Error> {
         let until = Instant::now() + timeout;
-        self.require_tables().await?;
         loop {
             let call = Call::WaitTable { barrier: barrier.clone(), hold: Duration::ZERO };
             match self.ask_leader(call, until, &mut false).await? {
@@ -196,7 +170,6 @@ impl Core {
         table: Option<Table>,
         prefix: &str,
     ) -> Result<Answer<Vec<ParticipantReport>>, Error> {
-        self.require_tables().await?;
         let call = Call::ListReports { table, prefix: prefix.to_owned() };
         match self.ask_leader(call, Instant::now(), &mut false).await? {
             (revision, Response::Reports(reports)) => Ok(self.answer_at(revision, reports)),

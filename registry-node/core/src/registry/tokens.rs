@@ -4,10 +4,9 @@ use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
 use registry_catalog::{
-    AUTH_LEVEL, Catalog, Command, Effect, Grants, Invalid, Outcome, ROOT, Refusal, TOKENS_BYTES_MAX, Token,
-    TokenHash, check_token_name,
+    Command, Effect, Grants, Invalid, Outcome, ROOT, Refusal, TOKENS_BYTES_MAX, Token, TokenHash,
+    check_token_name,
 };
-use tokio::time::Instant;
 use tracing::warn;
 
 use super::{Answer, Caller, Consistency, Core, Error, Registry};
@@ -57,8 +56,6 @@ impl Registry {
             let why = format!("is {}; the maximum is 100 years, and 0 means no expiry", ttl.as_millis());
             return Err(Invalid::new("ttl_ms", why).into());
         }
-        core.require_tokens().await?;
-        core.require_grants(&grants).await?;
         let (secret, created_at_ms) = (new_secret()?, access::now_ms());
         let token = Arc::new(Token {
             name: name.into(),
@@ -96,7 +93,6 @@ impl Registry {
             return Err(Invalid::new("name", why).into());
         }
         self.check_name(name)?;
-        core.require_tokens().await?;
         let Effect { revision, outcome } =
             self.propose(core, Command::RevokeToken { name: name.into() }, caller.clone()).await?;
         if let Err(error) = Box::pin(self.end_sessions_of(core, name, &caller)).await {
@@ -123,10 +119,6 @@ impl Registry {
                 tokens.len()
             );
             return Err(Invalid::new("tokens", why).into());
-        }
-        core.require_tokens().await?;
-        for token in &tokens {
-            core.require_grants(&token.grants).await?;
         }
         let restore = |token: Token| {
             let name = token.name.to_string();
@@ -185,37 +177,6 @@ impl Registry {
     }
 }
 
-impl Core {
-    /// Fails unless every member of the cluster can store a token with these grants.
-    pub(super) async fn require_grants(&self, grants: &Grants) -> Result<(), Error> {
-        if grants.needs_level_8() {
-            self.require_level(registry_catalog::LEVEL_8, "TCP ports").await?;
-        }
-        if grants.needs_level_7() {
-            self.require_keys().await?;
-        }
-        if grants.needs_level_5() {
-            self.require_level_5("the grant logs").await?;
-        }
-        if grants.needs_level_4() {
-            let features = "the grants deploy, route and certificates";
-            self.require_level(registry_catalog::LEVEL_4, features).await?;
-        }
-        Ok(())
-    }
-
-    /// Fails unless every member of the cluster supports tokens.
-    async fn require_tokens(&self) -> Result<(), Error> {
-        let supported = || self.watchable.read(Catalog::feature_level) >= AUTH_LEVEL;
-        if !supported() {
-            // This node may be behind, or the cluster may be new.
-            self.fresh(Consistency::Linearizable, 0).await?;
-            self.consensus.await_initial_level(Instant::now() + self.limits.call_timeout).await?;
-        }
-        if supported() { Ok(()) } else { Err(Error::TokensUnsupported) }
-    }
-}
-
 /// Returns 256 bits from the operating system's random source, as text.
 fn new_secret() -> Result<String, Error> {
     let mut random = [0_u8; 32];
@@ -235,6 +196,3 @@ fn table_is_full() -> String {
 fn refused(why: String) -> Error {
     consensus::Error::Refused { why }.into()
 }
-
-#[cfg(test)]
-mod tests;

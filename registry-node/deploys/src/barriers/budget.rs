@@ -4,8 +4,6 @@
 //! serves. An instance that no balancer has in rotation, or that gets no requests, drains at once. While the leader cannot
 //! tell, the instance neither counts as ready nor drains at once.
 
-mod level_9;
-
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -87,8 +85,6 @@ pub enum DrainKind {
     Operator,
     /// The instance's owner, which is about to stop it.
     Retirement,
-    /// An owner that cannot retire its instance, because it or the cluster is older than feature level 10.
-    OlderOwner,
 }
 
 impl DrainKind {
@@ -97,18 +93,14 @@ impl DrainKind {
         match self {
             DrainKind::Retirement if catalog.is_retiring(&record.spec) => Vec::new(),
             DrainKind::Retirement => vec![record.clone()],
-            DrainKind::Operator | DrainKind::OlderOwner => catalog.drained_with(record),
+            DrainKind::Operator => catalog.drained_with(record),
         }
     }
 
     /// Returns a test for the instances that the drain of `record` takes out of rotation.
-    fn leaving<'a>(self, catalog: &Catalog, record: &'a Arc<Record>) -> impl Fn(&Record) -> bool + use<'a> {
+    fn leaving(self, catalog: &Catalog, record: &Arc<Record>) -> impl Fn(&Record) -> bool + use<> {
         let changed = self.changed(catalog, record);
-        let is_passed_on = self == DrainKind::Operator && level_9::passes_drains_on(catalog, record);
-        move |other| {
-            changed.iter().any(|record| record.spec.id == other.spec.id)
-                || (is_passed_on && level_9::may_replace(other, record))
-        }
+        move |other| changed.iter().any(|record| record.spec.id == other.spec.id)
     }
 }
 

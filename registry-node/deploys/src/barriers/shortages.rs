@@ -12,7 +12,7 @@ mod supply;
 use std::collections::BTreeSet;
 
 use flux_records::{Placement, host_of_url};
-use registry_catalog::{Catalog, LEVEL_10, Record, ServiceName, tables::Table};
+use registry_catalog::{Catalog, Record, ServiceName, tables::Table};
 use serde::{Deserialize, Serialize};
 
 pub use self::demands::{FileRoute, Target};
@@ -32,7 +32,7 @@ pub enum Need {
     MinReady,
     /// The requests that a deploy holds until it has replaced the copies.
     HeldRequests,
-    /// The jobs of a service that has only workers. Needs feature level 10.
+    /// The jobs of a service that has only workers.
     Jobs,
 }
 
@@ -149,8 +149,7 @@ pub fn placement_shortages(
             is_ready_worker(placement) || placement.worker && is_deploying && is_in_service(placement);
         let (need, problem) = if may_work && !worked_elsewhere.contains(&placement.service) {
             let has_requests = catalog.members(&service).next().is_some();
-            let need =
-                if has_requests || catalog.feature_level() < LEVEL_10 { Need::Service } else { Need::Jobs };
+            let need = if has_requests { Need::Service } else { Need::Jobs };
             (need, "it would have no ready worker")
         } else if versions.orders.paused && is_in_service(placement) {
             (Need::HeldRequests, "its requests are held until its copies have been replaced")

@@ -37,7 +37,7 @@ pub struct Problem {
     pub reason: String,
 }
 
-/// What a participant sends with an [`Acknowledgement`] from feature level 4.
+/// What a participant sends with an [`Acknowledgement`].
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Extension {
     /// All features that it supports.
@@ -55,7 +55,7 @@ pub struct Extension {
     pub details: Details,
 }
 
-/// What a balancer also reports from feature level 9. Each report has all of it.
+/// What a balancer also reports. Each report has all of it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Details {
     /// Whether it is shutting down, or a successor has taken over.

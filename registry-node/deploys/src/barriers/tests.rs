@@ -33,7 +33,7 @@ impl Leader {
     fn new(min_ready: u32, participants: &[&str]) -> Leader {
         let (catalog, now) = (Catalog::default(), Instant::now());
         let mut leader = Leader { tracker: Tracker::new(&catalog, LOST_AFTER, now, 0), catalog, now, seq: 0 };
-        leader.apply(Command::SetFeatureLevel { level: 1 });
+        leader.apply(Command::SetFeatureLevel { level: registry_catalog::FEATURE_LEVEL });
         let change = SettingsChange { min_ready: Some(min_ready), ..SettingsChange::default() };
         leader.apply(Command::SetSettings { service: web(), change });
         ["a", "b", "c"].into_iter().for_each(|name| leader.register(name));
@@ -62,7 +62,8 @@ impl Leader {
     }
 
     fn join(&mut self, participant: &str) {
-        self.apply(Command::Join { id: participant.into(), name: participant.into(), service: None });
+        let place = registry_catalog::Place::Machine(participant.to_owned());
+        self.apply(Command::JoinAt { id: participant.into(), name: participant.into(), place });
     }
 
     fn send(&mut self, ack: &Acknowledgement) -> Receipt {
@@ -290,48 +291,11 @@ fn instance_that_no_balancer_has_checked_yet_does_not_drain_at_once() {
 }
 
 #[test]
-fn operators_drain_does_not_count_the_copy_that_would_inherit_it() {
-    use flux_records::{FOLLOWER_KEY, GENERATION_KEY, SUPERVISOR_KEY};
-    for (follower, generation, expected) in
-        [("h1", "2", "wait"), ("h1", "1", "guarded"), ("h2", "2", "guarded")]
-    {
-        let mut leader = Leader::new(1, &["p"]);
-        for (name, follower, generation) in [("a", "h1", "1"), ("b", follower, generation)] {
-            let mut spec = Spec::new(id(name), web(), "http://h");
-            let metadata = [(SUPERVISOR_KEY, "run"), (FOLLOWER_KEY, follower), (GENERATION_KEY, generation)];
-            spec.metadata = metadata.into_iter().collect();
-            leader.apply(Command::Register { spec: spec.into(), expected: None });
-        }
-        leader.set_status("c", Status::Maintenance);
-        leader.ack("p", &[]);
-        assert_eq!(
-            [leader.decision("a"), leader.decision("b")],
-            [expected, "guarded"],
-            "{follower} {generation}"
-        );
-        let own = leader.tracker.plan_drain(
-            &leader.catalog,
-            (&id("a"), None),
-            DrainKind::OlderOwner,
-            false,
-            leader.now,
-        );
-        assert!(matches!(own, Ok(DrainPlan::Propose(..))));
-    }
-}
-
-#[test]
 fn operators_drain_does_not_count_the_copies_in_its_slot() {
     for (slot, is_retiring, expected) in
         [(0, false, "wait"), (0, true, "wait"), (1, false, "guarded"), (1, true, "guarded")]
     {
         let mut leader = Leader::new(1, &["p"]);
-        leader.apply(Command::SetFeatureLevel { level: registry_catalog::LEVEL_10 });
-        leader.apply(Command::JoinAt {
-            id: "p".into(),
-            name: "p".into(),
-            place: registry_catalog::Place::Host,
-        });
         for (name, slot) in [("a", 0), ("b", slot)] {
             let mut spec = Spec::new(id(name), web(), "http://h");
             spec.metadata =

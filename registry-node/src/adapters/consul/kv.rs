@@ -72,16 +72,11 @@ async fn read(State(consul): State<Consul>, call: Call, uri: Uri) -> Result<Resp
         return Ok(redirect(&clean, &uri));
     }
     if call.registry.has_key_grant() {
-        match Box::pin(fetch(&consul, &call, &key, call.consistency()?, query.blocking()?)).await {
-            Ok(Answer { header, value: found }) => {
-                return Ok(respond_at(found.index, &header, query, present(query, key, found.value)));
-            }
-            Err(Error::KeysUnsupported) => {}
-            Err(error) => return Err(error.into()),
-        }
-    } else {
-        note_missing_grant(&consul, &call, &key);
+        let Answer { header, value: found } =
+            Box::pin(fetch(&consul, &call, &key, call.consistency()?, query.blocking()?)).await?;
+        return Ok(respond_at(found.index, &header, query, present(query, key, found.value)));
     }
+    note_missing_grant(&consul, &call, &key);
     blocking::respond_unchanging(&consul, query, StatusCode::NOT_FOUND.into_response()).await
 }
 
@@ -91,11 +86,8 @@ async fn exists(consul: &Consul, call: &Call, key: &Key) -> Result<bool, Failure
     if !call.registry.may_read_key(key) {
         return Ok(false);
     }
-    match fetch(consul, call, key, call.consistency()?, None).await {
-        Ok(found) => Ok(!found.value.value.is_empty()),
-        Err(Error::KeysUnsupported) => Ok(false),
-        Err(error) => Err(error.into()),
-    }
+    let found = fetch(consul, call, key, call.consistency()?, None).await?;
+    Ok(!found.value.value.is_empty())
 }
 
 async fn fetch(

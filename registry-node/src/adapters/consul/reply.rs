@@ -75,7 +75,7 @@ impl From<Error> for Failure {
             Error::Invalid { .. } => StatusCode::BAD_REQUEST,
             Error::NotFound { .. } => StatusCode::NOT_FOUND,
             Error::Precondition { .. } | Error::Superseded { .. } => StatusCode::CONFLICT,
-            Error::Unsupported { .. } | Error::KeysUnsupported => StatusCode::NOT_IMPLEMENTED,
+            Error::Unsupported { .. } => StatusCode::NOT_IMPLEMENTED,
             Error::Consensus(consensus::Error::Overloaded { .. }) => StatusCode::TOO_MANY_REQUESTS,
             _ => StatusCode::INTERNAL_SERVER_ERROR,
         };

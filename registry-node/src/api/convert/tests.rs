@@ -32,8 +32,7 @@ fn every_error() -> Vec<Error> {
         Error::Consensus(consensus::Error::Overloaded { what: text() }),
         Error::Consensus(consensus::Error::DiskFull { why: text() }),
         Error::Unsupported { what: text() },
-        Error::UpgradeIncomplete,
-        Error::TokensUnsupported,
+        Error::NeedsLevel { level: 11, feature: "this call" },
         Error::Unauthenticated { why: text() },
         Error::PermissionDenied { why: text() },
     ]
@@ -70,7 +69,6 @@ fn error_mapping_is_stable() {
         OVERLOADED       429 ResourceExhausted retryable=true  had_no_effect=true  overloaded
         DISK_FULL        507 ResourceExhausted retryable=true  had_no_effect=true  disk full
         UNSUPPORTED      501 Unimplemented retryable=false had_no_effect=true  not supported
-        UNSUPPORTED      409 FailedPrecondition retryable=false had_no_effect=true  not supported
         UNSUPPORTED      409 FailedPrecondition retryable=false had_no_effect=true  not supported
         UNAUTHENTICATED  401 Unauthenticated retryable=false had_no_effect=true  not authenticated
         PERMISSION_DENIED 403 PermissionDenied retryable=false had_no_effect=true  permission denied

@@ -5,7 +5,6 @@ use std::time::{Duration, SystemTime};
 use flux::{Acquisition, Client};
 use serde_json::json;
 
-use super::{Fault, serve};
 use crate::ctl::ctl;
 use crate::node::Cluster;
 
@@ -74,8 +73,6 @@ async fn restore_spares_a_live_store_and_fences_a_new_one() {
     drop(cluster);
 
     let restore = ["snapshot", "restore", file];
-    let (older, _dir) = serve(6, Fault::None).await;
-    ctl(&older, &restore).await.expect(6, "feature level 7");
     let mut cluster = Cluster::start(1, &["--key-store-bytes-max", "1048576"]).await;
     let (url, floor) = (&cluster.nodes[0].grpc.clone(), now_us());
     ctl(url, &restore).await.expect(6, "the limit is 1048576");

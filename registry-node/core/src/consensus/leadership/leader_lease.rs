@@ -38,8 +38,8 @@ impl LeaderLease {
         Arc::new(Self { node, transferred_term: AtomicU64::new(0) })
     }
 
-    /// Returns this node's term if it is the leader, has applied the first entry of its term, has been acknowledged by
-    /// a quorum within the maximum election timeout, and is not handing over.
+    /// Returns this node's term if it is the leader, has applied the first entry of its term and the lowest feature
+    /// level, has been acknowledged by a quorum within the maximum election timeout, and is not handing over.
     ///
     /// Another node may have been elected in the later part of that time. A response that depends on the leader's
     /// memory therefore also needs [`LeaderLease::leased_term`] or [`LeaderLease::await_lease`].
@@ -93,12 +93,11 @@ impl LeaderLease {
         if self.node.quarantine().is_on() || term <= self.transferred_term.load(Ordering::SeqCst) {
             return None;
         }
-        let applied = (*self.node.applied().borrow())?.leader_id;
+        let is_established = self.node.has_applied_own_entry(term) && self.node.has_min_level();
         let metrics = self.node.raft().metrics();
         let metrics = metrics.borrow_watched();
         // openraft starts a transfer by itself after the leader has been removed.
         let is_voter = metrics.membership_config.voter_ids().any(|id| id == self.node.id());
-        let applied_own = applied.term == term && applied.node_id == self.node.id();
-        (is_voter && applied_own && quorum_silence(&metrics)? < limit).then_some(term)
+        (is_voter && is_established && quorum_silence(&metrics)? < limit).then_some(term)
     }
 }

@@ -5,15 +5,17 @@
 //! then reject an older binary: it cannot join, and it halts if it is a member. A node also checks its own level,
 //! because no peer may be reachable.
 //!
-//! A new cluster does not wait for the first corruption check. Its nodes exchange their levels as soon as they have a
-//! leader, and report ready only once the level is raised or a member is known to be older.
+//! The leader raises a cluster to [`FEATURE_LEVEL_MIN`] without asking its peers. A node serves nothing until then.
+//!
+//! A new cluster does not wait for the first corruption check to go higher. Its nodes exchange their levels at once,
+//! and report ready only once the level is raised or a member is known to be older.
 
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::join_all;
-use registry_catalog::{Catalog, Command, Proposal};
+use registry_catalog::{Catalog, Command, FEATURE_LEVEL_MIN, Proposal};
 use registry_storage::Recovered;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 use tonic::Status;
 use tracing::{info, warn};
 
@@ -30,8 +32,10 @@ use crate::{
     ordered_watch,
 };
 
-/// How long a new cluster waits for a member that does not respond. After that it reports ready at level 0.
+/// How long a new cluster waits for a member that does not respond. After that it reports ready at the lowest level.
 const INITIAL_TIMEOUT: Duration = Duration::from_secs(3);
+/// The timeout of one attempt to reach the lowest level, and the least interval between two that fail.
+const ATTEMPT: Duration = Duration::from_secs(1);
 
 /// Returns whether this node is about to create a cluster.
 pub fn is_new_cluster(config: &Config, recovered: &Recovered) -> bool {
@@ -54,17 +58,34 @@ impl FeatureLevel {
         Arc::new(Self { node, leadership, writes, raising: ordered_watch::channel(is_new).0 })
     }
 
-    /// In a new cluster, waits until the level is as high as all members support. The leader raises it.
+    /// Waits until the cluster is at the lowest level, and a new cluster at the level that all members support. The leader
+    /// raises it.
     pub async fn raise_initial_level(self: Arc<Self>) {
         let mut applied = self.node.applied().clone();
+        while self.level() < FEATURE_LEVEL_MIN {
+            if self.node.stopped() {
+                return;
+            }
+            // An entry of an earlier term may raise the level, so a new leader applies those first.
+            if let LeaderState::Here { term } = self.node.leader_state()
+                && self.node.has_applied_own_entry(term)
+            {
+                let deadline = Instant::now() + ATTEMPT;
+                self.raise_level(FEATURE_LEVEL_MIN, deadline).await;
+                if self.level() < FEATURE_LEVEL_MIN {
+                    sleep_until(deadline).await;
+                }
+            } else {
+                changed_or(Instant::now() + RETRY, &mut applied).await;
+            }
+        }
+        self.node.note_min_level();
         let is_new = *self.raising.borrow();
-        if is_new && applied.wait_for(Option::is_some).await.is_ok() {
+        if is_new {
             let deadline = Instant::now() + INITIAL_TIMEOUT;
             let raised = async {
                 let mut supported = None;
-                while self.node.watchable().read(Catalog::feature_level)
-                    < supported.unwrap_or(self.node.settings().feature_level)
-                {
+                while self.level() < supported.unwrap_or(self.node.settings().feature_level) {
                     match supported {
                         Some(level) => {
                             self.raise_level(level, deadline).await;
@@ -77,6 +98,11 @@ impl FeatureLevel {
             let _ = timeout_at(deadline, raised).await; // the corruption check raises the level later
         }
         self.raising.send_replace(false);
+    }
+
+    /// Returns the cluster's level in the applied state.
+    fn level(&self) -> u32 {
+        self.node.watchable().read(Catalog::feature_level)
     }
 
     /// Returns the level that all members support. If one does not respond, returns `None` after a short pause.
@@ -113,11 +139,11 @@ impl FeatureLevel {
         self.check_initial_level()
     }
 
-    /// Raises the cluster's level to `understood`, the level that all members support, if that is higher and this node
-    /// is the leader. A failure is retried after the next corruption check.
+    /// Raises the cluster's level to `understood`, if that is higher and this node is the leader. The caller retries
+    /// after a failure.
     pub async fn raise_level(&self, understood: u32, deadline: Instant) {
         let leads = matches!(self.node.leader_state(), LeaderState::Here { .. });
-        if !leads || understood <= self.node.watchable().read(Catalog::feature_level) {
+        if !leads || understood <= self.level() {
             return;
         }
         let cause = provenance("registry".into(), "all members support this feature level".into());
@@ -143,7 +169,7 @@ impl FeatureLevel {
 
     /// Rejects node `from` if its supported level is below the cluster's.
     pub fn admit(&self, from: u64, understood: u32) -> Result<(), Status> {
-        let level = self.node.watchable().read(Catalog::feature_level);
+        let level = self.level();
         if understood >= level {
             return Ok(());
         }

@@ -4,7 +4,7 @@ use std::{fs, sync::Arc, time::Duration};
 
 use futures_util::FutureExt;
 use registry_catalog::{
-    CheckKind, FEATURE_LEVEL, Grants, HEALTH_LEVEL,
+    CheckKind, Grants,
     Health::{self, Critical, Passing, Warning},
     InstanceId, Spec,
 };
@@ -283,18 +283,6 @@ async fn isolated_leader_acknowledges_no_report_and_its_miss_is_lost() {
     cluster.trio.cut(old.id, false);
     sleep(TTL - MARGIN).await;
     assert!(cluster.trio.nodes().all(|node| node.watchable.revision() == revision));
-}
-
-#[tokio::test(start_paused = true)]
-async fn foreign_registration_needs_level_3_on_all_nodes() {
-    let cluster =
-        Cluster::on(Trio::understanding([FEATURE_LEVEL, HEALTH_LEVEL - 1, FEATURE_LEVEL]).await).await;
-    let node = cluster.trio.node(1);
-    let error =
-        cluster.registry(node).register(with_ttl("a"), None, Caller::default()).await.expect_err("level 2");
-    assert!(error.to_string().contains("need feature level 3, but the cluster is at 2: upgrade"), "{error}");
-    assert!(error.had_no_effect() && !error.is_retryable());
-    assert_eq!(cluster.register(node, Spec { foreign: None, ..with_ttl("a") }).await, 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
-use registry_catalog::{
-    LEVEL_6, LEVEL_7, LEVEL_8,
-    keys::{Action, Keys, Op, SessionId, SessionSpec, Timer},
-};
+use registry_catalog::keys::{Action, Keys, Op, SessionId, SessionSpec, Timer};
 use tokio::time::{Instant, sleep};
 
 use super::{
     checks::Cluster,
     disk_space::FULL,
-    trio::{TEST_TIMEOUT, Trio, until},
+    trio::{TEST_TIMEOUT, until},
 };
 use crate::registry::{
     Acquisition, Caller, Consistency::Linearizable, Error, KeySelector, LockRequest, Registry,
@@ -100,12 +97,6 @@ async fn only_a_selected_key_wakes_a_watch() {
     assert_eq!((follower.watchable.wake_ups(), follower.watchable.watchers()), (2, 0));
 }
 
-#[tokio::test(start_paused = true)]
-async fn keys_need_every_node_at_their_level() {
-    let cluster = Cluster::on(Trio::understanding([LEVEL_7, LEVEL_7, LEVEL_6]).await).await;
-    assert!(matches!(put(cluster.registry(cluster.trio.node(1)), "a").await, Err(Error::KeysUnsupported)));
-}
-
 /// Moves the leadership, and returns a registry that is not the new leader's.
 async fn elect(cluster: &Cluster) -> &Registry {
     let (leader, _) = cluster.roles().await;
@@ -154,15 +145,6 @@ async fn late_renewal_outlasts_the_next_election() {
     until("the session expires", || follower.watchable.read(|catalog| catalog.keys().session(&id).is_none()))
         .await;
     assert!(sent.elapsed() >= 3 * TTL, "{:?}", sent.elapsed());
-}
-
-#[tokio::test(start_paused = true)]
-async fn remaining_times_need_every_node_at_their_level() {
-    let cluster = Cluster::on(Trio::understanding([LEVEL_8, LEVEL_8, LEVEL_7]).await).await;
-    let (leader, _) = cluster.roles().await;
-    let id = session(cluster.registry(leader), true, TTL).await;
-    sleep(TTL * 3 / 4).await;
-    assert_eq!(leader.watchable.read(|catalog| catalog.keys().remaining(&Timer::Session(id))), None);
 }
 
 #[tokio::test(start_paused = true)]

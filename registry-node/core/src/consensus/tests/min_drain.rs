@@ -2,14 +2,11 @@
 
 use std::time::Duration;
 
-use registry_catalog::{FEATURE_LEVEL, LEVEL_4, ServiceName, SettingsChange, Status};
+use registry_catalog::{ServiceName, SettingsChange, Status};
 use registry_deploys::barriers::Verdict;
 use tokio::time::{Instant, sleep};
 
-use super::{
-    checks::{Cluster, id},
-    trio::Trio,
-};
+use super::checks::{Cluster, id};
 use crate::{
     consensus::test_support::persistent,
     registry::{Caller, Drained, Error, Registry},
@@ -53,11 +50,4 @@ async fn drain_outlasts_its_timeout_the_leader_and_the_registration() {
     let (verdict, ()) = tokio::join!(drain(registry, Duration::from_secs(1)), disturb);
     assert!(verdict.holds, "{verdict:?}");
     assert_eq!(began.elapsed().as_secs(), MIN_DRAIN.as_secs());
-}
-
-#[tokio::test(start_paused = true)]
-async fn setting_needs_level_4_on_all_nodes() {
-    let cluster = Cluster::on(Trio::understanding([FEATURE_LEVEL, LEVEL_4 - 1, FEATURE_LEVEL]).await).await;
-    let error = set_min_drain(cluster.registry(cluster.trio.node(1))).await.expect_err("level 3");
-    assert!(error.to_string().contains("need feature level 4, but the cluster is at 3"), "{error}");
 }

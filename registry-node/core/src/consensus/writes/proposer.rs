@@ -90,9 +90,13 @@ impl Proposer {
         if let Err(error) = encoded.check() {
             return reply.send(Err(error));
         }
-        let space = match is_needed_by_renewals(&encoded.proposal) {
-            true => self.space.for_replication(encoded.bytes.len() as u64),
-            false => self.space.for_proposals(),
+        let space = match &encoded.proposal {
+            // Like a leader's first entry, it is small and rare, and the node may be unable to serve reads without it.
+            Proposal { command: Command::SetFeatureLevel { .. }, .. } => Ok(()),
+            proposal if is_needed_by_renewals(proposal) => {
+                self.space.for_replication(encoded.bytes.len() as u64)
+            }
+            _ => self.space.for_proposals(),
         };
         if let Err(full) = space {
             return reply.send(Err(Error::DiskFull { why: full.to_string() }));

@@ -95,7 +95,7 @@ impl Registry {
             let ids: Vec<&str> = records.iter().take(RESTORE_MAX).map(|(spec, _)| spec.id.as_str()).collect();
             json!({ "instances": ids, "mode": mode.name() })
         });
-        let identity = if self.records_identity() { self.identity().name() } else { "" };
+        let identity = self.recorded_identity();
         for (_, cause) in &mut records {
             cause.identity = identity.into();
         }
@@ -117,9 +117,6 @@ impl Core {
                 records.len()
             );
             return Err(Error::Invalid { field: "instances".into(), why });
-        }
-        for (spec, _) in &records {
-            self.require_support(spec).await?;
         }
         if mode == RestoreMode::IntoEmpty {
             self.fresh(Consistency::Linearizable, 0).await?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use failpoints::Bug;
 use registry_catalog::{
-    Catalog, Command, Invalid, LEVEL_8, Outcome,
+    Catalog, Command, Invalid, Outcome,
     lineage::{LineageCommand, Position, REVISION_GAP, Relation},
     tables::Table,
 };
@@ -70,7 +70,7 @@ pub(in crate::registry) fn parse_history(text: &str, cluster_id: &str) -> Result
 }
 
 impl Core {
-    /// Returns the current position as a client gets it, which is empty below feature level 8.
+    /// Returns the current position as a client gets it.
     pub(in crate::registry) fn history(&self) -> String {
         self.history_text(self.watchable.read(|catalog| catalog.lineage().position()))
     }
@@ -125,7 +125,6 @@ impl Registry {
     /// Ends the rollback alarm, and returns whether it was raised.
     pub async fn clear_alarm(&self, caller: Caller) -> Result<Answer<bool>, Error> {
         let core = self.authorize("clear_alarm", Need::Admin)?;
-        core.require_level(LEVEL_8, "rollback alarms").await?;
         let effect = self.propose(core, Command::Lineage(LineageCommand::ClearAlarm), caller).await?;
         Ok(core.answer_at(effect.revision, effect.outcome == Outcome::Lineage { changed: true }))
     }
@@ -178,10 +177,7 @@ impl Registry {
 
     /// Does nothing unless participant `id` is on the roster and its evidence is new.
     async fn record_rollback(&self, core: &Core, id: &str, leadership: Option<u64>) -> Result<(), Error> {
-        let is_new = |catalog: &Catalog| {
-            catalog.feature_level() >= LEVEL_8 && catalog.lineage().is_new_evidence(leadership)
-        };
-        if !core.watchable.read(is_new) {
+        if !core.watchable.read(|catalog| catalog.lineage().is_new_evidence(leadership)) {
             return Ok(());
         }
         let name = core.read_fresh(|catalog| Some(catalog.roster().get(id)?.name.clone())).await?.value;

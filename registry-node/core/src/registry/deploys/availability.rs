@@ -17,7 +17,6 @@ impl Registry {
     /// Lists the services that have a route whose requests no instance can take.
     pub async fn unserved_routes(&self) -> Result<Answer<Vec<UnservedRoutes>>, Error> {
         let core = self.authorize("list_unserved_routes", Need::read(None))?;
-        core.require_level_5("the list of unserved routes").await?;
         let (revision, Response::UnservedRoutes(mut list)) =
             core.ask_leader(Call::UnservedRoutes, Instant::now(), &mut false).await?
         else {
@@ -34,7 +33,6 @@ impl Registry {
         hosts: BTreeSet<String>,
     ) -> Result<Answer<Vec<Shortage>>, Error> {
         let core = self.authorize("list_losses", Need::read(service.as_ref()))?;
-        core.require_level_9("the list of losses").await?;
         let (revision, Response::Losses(mut list)) =
             core.ask_leader(Call::Losses { service, hosts }, Instant::now(), &mut false).await?
         else {

@@ -11,8 +11,8 @@ use futures_util::{
     future::{self, Either},
 };
 use registry_catalog::{
-    Catalog, Command, DEPLOYS_LEVEL, Effect, InstanceId, LEVEL_4, LEVEL_6, LEVEL_8, LEVEL_10, Outcome,
-    Record, Refusal, Role, SETTINGS_BYTES_MAX, ServiceName, Settings, SettingsChange, Status,
+    Catalog, Command, Effect, InstanceId, Outcome, Record, Refusal, Role, SETTINGS_BYTES_MAX, ServiceName,
+    Settings, SettingsChange, Status,
 };
 use registry_deploys::{
     barriers::{Barrier, Budget, DrainKind, Failure, Unconfirmed, Verdict},
@@ -108,7 +108,6 @@ impl Registry {
             Barrier::Settings { .. } => ("wait_settings", None),
         };
         let core = self.authorize(operation, Need::read(service))?;
-        core.require_deploys().await?;
         if let Barrier::Ready { id, .. } = &barrier {
             self.check_instance(core, operation, &[Role::Read], id).await?;
         }
@@ -140,7 +139,6 @@ impl Registry {
         caller: Caller,
     ) -> Result<Answer<Drained>, Error> {
         let core = self.authorize("drain", Need::OneOf(CHANGE_STATUS, None))?;
-        core.require_deploys().await?;
         self.recall_expired(("drain", CHANGE_STATUS), &id, &mut reg_rev, Some(Status::Draining), &caller)
             .await?;
         self.drain_as(core, (id, reg_rev), (DrainKind::Operator, force), timeout, caller).await
@@ -156,7 +154,6 @@ impl Registry {
         caller: Caller,
     ) -> Result<Answer<Drained>, Error> {
         let core = self.authorize("retire", Need::OneOf(REGISTER, None))?;
-        core.require_feature(LEVEL_10, "retiring an instance").await?;
         self.drain_as(core, (id, reg_rev), (DrainKind::Retirement, force), timeout, caller).await
     }
 
@@ -243,18 +240,8 @@ impl Registry {
         {
             self.require("set_settings", Need::TcpPort(port))?;
         }
-        core.require_deploys().await?;
-        if !change.calls.is_empty() {
-            core.require_level(LEVEL_8, "the settings of internal calls").await?;
-        }
-        if change.needs_level_6() {
-            core.require_level(LEVEL_6, "internal services and request limits").await?;
-        }
         if change.internal == Some(true) {
             Box::pin(core.admit_internal(&service)).await?;
-        }
-        if change.needs_level_4() {
-            core.require_level(LEVEL_4, "least drain times and previous shares").await?;
         }
         let command = Command::SetSettings { service: service.clone(), change: change.clone() };
         let Effect { revision, outcome } = self.propose(core, command, caller).await?;
@@ -284,7 +271,6 @@ impl Registry {
     /// Returns the settings of a service with a linearizable read.
     pub async fn settings(&self, service: &ServiceName) -> Result<Answer<Revised<Settings>>, Error> {
         let core = self.authorize("get_settings", Need::Service(Role::Read, service))?;
-        core.require_deploys().await?;
         core.fresh(Consistency::Linearizable, 0).await?;
         Ok(core.read(|catalog| Revised {
             settings: catalog.settings().get(service).cloned().unwrap_or_default(),
@@ -303,7 +289,6 @@ impl Registry {
         wait: Duration,
     ) -> Result<(Answer<Revised<Vec<(ServiceName, Settings)>>>, bool), Error> {
         let core = self.authorize("list_settings", Need::read(None))?;
-        core.require_deploys().await?;
         let history_lost = core.lacks_history(history).await?;
         if wait.is_zero() || history_lost {
             core.fresh(Consistency::Linearizable, 0).await?;
@@ -373,11 +358,6 @@ impl Core {
                 return Ok(reply);
             }
         }
-    }
-
-    /// Fails unless every member of the cluster supports deploy calls.
-    pub(in crate::registry) async fn require_deploys(&self) -> Result<(), Error> {
-        if self.has_level(DEPLOYS_LEVEL).await? { Ok(()) } else { Err(Error::UpgradeIncomplete) }
     }
 
     pub(in crate::registry) fn wait_permit<'a>(

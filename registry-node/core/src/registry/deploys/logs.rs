@@ -58,7 +58,6 @@ impl Registry {
         call: LogCall,
         hold: Duration,
     ) -> Result<(u64, Response), Error> {
-        core.require_level_5("logs").await?;
         let _permit = core.deploys.log_polls.try_acquire().map_err(|_| core.too_many_watchers())?;
         let (call, mut sent) = (Call::Logs(service, Box::new(call)), false);
         self.while_valid(Box::pin(core.ask_leader(call, Instant::now() + hold, &mut sent))).await

@@ -74,7 +74,6 @@ impl Registry {
 impl Core {
     /// Sends a read to the leader, and returns the leader's revision and response.
     async fn view(&self, call: Call) -> Result<(u64, Response), Error> {
-        self.require_deploys().await?;
         self.ask_leader(call, Instant::now(), &mut false).await
     }
 }

@@ -6,8 +6,7 @@ use std::net::IpAddr;
 
 use flux_records::host_of_url;
 use registry_catalog::{
-    ANONYMOUS, Catalog, Command, Effect, LEVEL_4, LEVEL_5, LEVEL_9, Outcome, PARTICIPANTS_MAX, Phase, Place,
-    ROOT, Role, ServiceName,
+    ANONYMOUS, Catalog, Command, Effect, Outcome, PARTICIPANTS_MAX, Phase, Place, ROOT, Role, ServiceName,
 };
 use registry_deploys::barriers::{
     AbsentBalancer, Acknowledgement, Details, Extension, ParticipantStatus, Receipt, absent_balancers,
@@ -58,11 +57,10 @@ impl Registry {
         caller: Caller,
     ) -> Result<Answer<()>, Error> {
         let core = self.authorize("join", Need::OneOf(BALANCE, service.as_ref()))?;
-        core.require_deploys().await?;
         let (ownership, former) = self.current_ownership(core, &id).await?;
         self.may_act("join", &id, ownership, former.as_ref())?;
         let guarded = ownership.needs_guard().then(|| id.clone());
-        let place = core.place(&name, source).filter(|_| service.is_none());
+        let place = service.is_none().then(|| core.place(&name, source));
         let host = (place == Some(Place::Host)).then(|| name.clone());
         let command = match place {
             Some(place) => Command::JoinAt { id, name, place },
@@ -90,7 +88,6 @@ impl Registry {
     /// host's balancer that leaves by itself is listed as stopped instead.
     pub async fn leave(&self, id: String, caller: Caller) -> Result<Answer<bool>, Error> {
         let core = self.authorize("leave", Need::OneOf(LEAVE, None))?;
-        core.require_deploys().await?;
         let mut guarded = None;
         let mut command = Command::Leave { id: id.clone() };
         if !self.identity().allows_all(Role::Operate) {
@@ -129,7 +126,6 @@ impl Registry {
     /// Lists the balancers that are recorded as lost or stopped. The read is linearizable.
     pub async fn absent_balancers(&self) -> Result<Answer<Vec<AbsentBalancer>>, Error> {
         let core = self.authorize("list_absent_balancers", Need::read(None))?;
-        core.require_level_9("the list of absent balancers").await?;
         core.read_fresh(absent_balancers).await
     }
 
@@ -143,8 +139,7 @@ impl Registry {
         self.report(cluster_id, ack, None, &Histories::default()).await
     }
 
-    /// Like [`Registry::acknowledge`], and passes on `extension` if the cluster is at feature level 4. A revision
-    /// whose position in `histories` is lost confirms nothing.
+    /// Like [`Registry::acknowledge`], and passes on `extension`. A revision whose position in `histories` is lost confirms nothing.
     pub async fn report(
         &self,
         cluster_id: &str,
@@ -153,7 +148,6 @@ impl Registry {
         histories: &Histories,
     ) -> Result<Answer<Receipt>, Error> {
         let core = self.authorize("acknowledge", Need::Any(Role::Balance))?;
-        core.require_deploys().await?;
         if self.identity().is_authenticated() {
             let (mut ownership, mut service) =
                 core.watchable.read(|catalog| self.ownership(catalog, &ack.id));
@@ -169,18 +163,14 @@ impl Registry {
             (ack.revision, ack.settings_revision) = (0, 0);
         }
         Box::pin(self.discount_lost(core, &mut ack, extension.as_mut(), histories)).await?;
-        let level = core.watchable.read(Catalog::feature_level);
-        if let Some(extension) = extension.as_mut().filter(|_| level < LEVEL_9) {
-            extension.details = Details::default();
-        }
         let traffic = extension.as_ref().and_then(|extension| extension.traffic.as_ref());
         let observations = traffic.map(|batch| batch.observations()).unwrap_or_default();
-        let call = match extension.filter(|_| level >= LEVEL_4) {
+        let call = match extension {
             Some(mut extension) if extension.details != Details::default() => {
                 let details = std::mem::take(&mut extension.details);
                 Call::DetailedReport(ack, Box::new(extension), observations, details)
             }
-            Some(extension) if level >= LEVEL_5 && !observations.is_empty() => {
+            Some(extension) if !observations.is_empty() => {
                 Call::ObservedReport(ack, Box::new(extension), observations)
             }
             Some(extension) => Call::Report(ack, Box::new(extension)),
@@ -195,7 +185,6 @@ impl Registry {
     /// Lists the roster as the leader sees it. The header has the leader's revision.
     pub async fn participants(&self) -> Result<Answer<Vec<ParticipantStatus>>, Error> {
         let core = self.authorize("list_participants", Need::read(None))?;
-        core.require_deploys().await?;
         match core.ask_leader(Call::ListParticipants, Instant::now(), &mut false).await? {
             (revision, Response::Participants(mut participants)) => {
                 participants.retain(|participant| self.may_see_participant(participant.service.as_ref()));
@@ -252,13 +241,10 @@ impl Registry {
 }
 
 impl Core {
-    /// Returns the place of the balancer `name`, which calls from `source`. Below feature level 9, there are no places.
-    fn place(&self, name: &str, source: Option<IpAddr>) -> Option<Place> {
-        if self.watchable.read(Catalog::feature_level) < LEVEL_9 {
-            return None;
-        }
+    /// Returns the place of the balancer `name`, which calls from `source`.
+    fn place(&self, name: &str, source: Option<IpAddr>) -> Place {
         if self.watchable.read(|catalog| hosts::has_balancer(catalog, name)) {
-            return Some(Place::Host);
+            return Place::Host;
         }
         let mut address = source.map(|ip| ip.to_canonical().to_string()).unwrap_or_default();
         // A loopback address is the same on every machine, and the balancer runs on that of this node.
@@ -270,6 +256,6 @@ impl Core {
         {
             address = host_of_url(&own.peer).to_owned();
         }
-        Some(Place::Machine(address))
+        Place::Machine(address)
     }
 }

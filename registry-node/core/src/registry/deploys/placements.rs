@@ -23,7 +23,6 @@ impl Registry {
         mut after: String,
     ) -> Result<Answer<(Vec<Placement>, String)>, Error> {
         let core = self.authorize("list_placements", Need::read(service.as_ref()))?;
-        core.require_level_5("placements").await?;
         let last_key = |page: &[Placement]| page.last().map(|it| PlacementRow::key(&it.service, &it.host));
         loop {
             let call = RolloutCall::Placements { service: service.clone(), after };
@@ -51,7 +50,6 @@ impl Registry {
     ) -> Result<Answer<bool>, Error> {
         let core =
             self.authorize("remove_placement", Need::OneOf(&[Role::Register, Role::Operate], Some(service)))?;
-        core.require_level_5("placements").await?;
         let key = PlacementRow::key(service.as_str(), host);
         let found = core.read_fresh(|catalog| catalog.table(Table::Placements).get(&key).is_some()).await?;
         if found.value {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use registry_catalog::{Catalog, LEVEL_5, LEVEL_8, Role, ServiceName};
+use registry_catalog::{Catalog, Role, ServiceName};
 use registry_deploys::engine::{
     Assignment, Deploy, DeployOutcome, FollowerReport, HISTORY_MAX, Progress, Request, RunningCommand,
     ServiceDeploys,
@@ -62,13 +62,6 @@ impl Registry {
             Request::AbortCommand { .. } => ("abort_command", None),
         };
         let core = self.authorize(operation, Need::Service(Role::Deploy, &service))?;
-        core.require_tables().await?;
-        if let Some(feature) = request.level_5_feature() {
-            core.require_level_5(feature).await?;
-        }
-        if matches!(request, Request::AbortCommand { .. }) {
-            core.require_level(LEVEL_8, "calls to stop a command").await?;
-        }
         let mut entry = self.audit(
             operation,
             || json!({ "service": service.as_str(), "version": version, "by": caller.by, "why": caller.why }),
@@ -169,10 +162,6 @@ impl Registry {
         known: u64,
     ) -> Result<Answer<Assignment>, Error> {
         let core = self.authorize("follow", Need::Service(Role::Register, &service))?;
-        core.require_tables().await?;
-        if report.profile.as_ref().is_some_and(|profile| profile.fixed) {
-            core.require_level_5("a follower with a fixed version").await?;
-        }
         report.owner = self.identity().name().to_string();
         // At the limit, the call is still served, so that the follower does not seem to have vanished.
         let permit = core.deploys.table_polls.try_acquire().ok();
@@ -193,12 +182,8 @@ impl Core {
         hold: Duration,
         sent: &mut bool,
     ) -> Result<(u64, RolloutResponse), Error> {
-        let call = match self.watchable.read(Catalog::feature_level) >= LEVEL_5 {
-            true => Call::Json(serde_json::to_string(&call).expect("the fields are plain data")),
-            false => Call::Rollout(Box::new(call)),
-        };
+        let call = Call::Json(serde_json::to_string(&call).expect("the fields are plain data"));
         match self.ask_leader(call, Instant::now() + hold, sent).await? {
-            (revision, Response::Rollout(response)) => Ok((revision, *response)),
             (revision, Response::Json(json)) => {
                 Ok((revision, serde_json::from_str(&json).map_err(|_| unexpected())?))
             }

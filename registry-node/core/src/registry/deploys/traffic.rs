@@ -16,7 +16,6 @@ impl Registry {
     /// Describes the traffic of one service, or of all that the caller may read.
     pub async fn traffic(&self, filter: TrafficFilter) -> Result<Answer<TrafficList>, Error> {
         let core = self.authorize("list_traffic", Need::read(filter.service.as_ref()))?;
-        core.require_tables().await?;
         match core.ask_leader(Call::Traffic(filter), Instant::now(), &mut false).await? {
             (revision, Response::Traffic(list)) => Ok(core.answer_at(revision, self.readable_traffic(list))),
             _ => Err(unexpected()),

@@ -1,14 +1,12 @@
 //! The leader's part in `registryctl hosts drain` and `hosts resume`, which only write the host's row. The catalog applies
 //! that row to the instances. The leader moves the leadership, and keeps the row until the host's services are back.
 
-mod level_8;
-
 use std::collections::BTreeSet;
 
 use flux_records::drain::{DrainState, HostDrain, KEY_PREFIX};
 use flux_records::{KEY_SEPARATOR, PlacementRow};
 use registry_catalog::{
-    Catalog, Command, LEVEL_9,
+    Catalog, Command,
     tables::{RowWrite, Table},
 };
 use serde_json::json;
@@ -26,7 +24,7 @@ struct Step {
     is_drained: bool,
     /// The id of its node, or 0.
     node_id: u64,
-    commands: Vec<Command>,
+    command: Option<Command>,
 }
 
 impl Registry {
@@ -37,9 +35,9 @@ impl Registry {
             rows.map(|(key, row)| step(catalog, key, HostDrain::decode(&row.value), row.mod_rev)).collect()
         });
         let drained: Vec<u64> = steps.iter().filter(|it| it.is_drained).map(|it| it.node_id).collect();
-        for Step { host, is_drained, commands, .. } in steps {
+        for Step { host, is_drained, command, .. } in steps {
             let why = format!("the host {host} is {}", if is_drained { "drained" } else { "resumed" });
-            for command in commands {
+            if let Some(command) = command {
                 let caller = Caller { by: "registry".to_owned(), why: why.clone(), ..Caller::default() };
                 self.propose(core, command, caller).await?;
             }
@@ -63,29 +61,25 @@ fn step(catalog: &Catalog, key: &str, mut drain: HostDrain, mod_rev: u64) -> Ste
     let write =
         |write: RowWrite| Command::WriteRows { table: Table::Pauses, writes: vec![write.expecting(mod_rev)] };
     let Some((row, _)) = rows::get::<HostRow>(catalog, &format!("{HOST}{host}")) else {
-        return Step { host, is_drained: false, node_id: 0, commands: vec![write(RowWrite::delete(key))] };
+        return Step { host, is_drained: false, node_id: 0, command: Some(write(RowWrite::delete(key))) };
     };
     let stored = drain.clone();
     // The host may have moved to another address.
     drain.addresses.insert(row.host.address);
-    let mut commands = Vec::new();
-    if catalog.feature_level() < LEVEL_9 {
-        commands = level_8::status_changes(catalog, &drain);
-    }
     let mut has_ended = false;
-    if commands.is_empty() && !drain.is_drained() {
+    if !drain.is_drained() {
         let awaited = awaited(catalog, &drain);
         has_ended = awaited.is_empty();
         if awaited.len() <= AWAITED_MAX {
             drain.state = DrainState::Awaiting(awaited);
         }
     }
-    if has_ended {
-        commands.push(write(RowWrite::delete(key)));
-    } else if drain != stored {
-        commands.push(write(RowWrite::put(key, drain.encode())));
-    }
-    Step { host, is_drained: drain.is_drained(), node_id: row.host.node_id, commands }
+    let command = if has_ended {
+        Some(write(RowWrite::delete(key)))
+    } else {
+        (drain != stored).then(|| write(RowWrite::put(key, drain.encode())))
+    };
+    Step { host, is_drained: drain.is_drained(), node_id: row.host.node_id, command }
 }
 
 /// Returns the services that have fewer instances on the host than its placements ask for.

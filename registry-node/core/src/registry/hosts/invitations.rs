@@ -2,7 +2,7 @@
 
 use proto::registry::v1 as pb;
 use registry_catalog::{
-    Catalog, GRANTS_MAX, Invalid, LEVEL_6, ROOT, Role, TokenHash,
+    Catalog, GRANTS_MAX, Invalid, ROOT, Role, TokenHash,
     tables::{RowWrite, Table},
 };
 
@@ -48,9 +48,6 @@ impl Registry {
             return Err(self.needs_token("create_invitation"));
         }
         let mut row = new_invitation(request, self.identity().name(), access::now_ms())?;
-        if has(&request.roles, INTERNAL) {
-            core.require_level(LEVEL_6, "hosts with the role internal").await?;
-        }
         row.creator_sha256 = self.token_hash().map(|hash| hash.to_hex());
         let token_ends_ms = self.identity().expires_at_ms().unwrap_or(u64::MAX);
         row.invitation.expires_at_ms = row.invitation.expires_at_ms.min(token_ends_ms);

@@ -25,7 +25,7 @@ pub const BACKUP: &str = "backup/";
 pub const NODE: &str = "node";
 pub const BALANCER: &str = "balancer";
 pub const SERVICES: &str = "services";
-/// A balancer with only an internal listener. Needs feature level 6.
+/// A balancer with only an internal listener.
 pub const INTERNAL: &str = "internal";
 /// The default roles, in the order in which they are shown.
 pub const ROLES: [&str; 3] = [NODE, BALANCER, SERVICES];

@@ -1,7 +1,7 @@
 //! Which servers each host should run, and the state that the leader derives from that.
 
 use proto::registry::v1::{self as pb, host_status::State};
-use registry_catalog::{Catalog, LEVEL_10};
+use registry_catalog::Catalog;
 use registry_deploys::host_states::{ExpectedHost, HostReport, Liveness};
 use tokio::time::Instant;
 
@@ -45,10 +45,10 @@ impl Core {
         self.watchable.read(|catalog| listed(catalog).map(expect).collect())
     }
 
-    /// Asks the leader. Below feature level 10, there are no states.
+    /// Asks the leader.
     pub(super) async fn host_states(&self) -> Result<Vec<pb::HostStatus>, Error> {
         let hosts = self.expected_hosts();
-        if hosts.is_empty() || self.watchable.read(Catalog::feature_level) < LEVEL_10 {
+        if hosts.is_empty() {
             return Ok(Vec::new());
         }
         match self.ask_leader(Call::HostStates(hosts), Instant::now(), &mut false).await? {

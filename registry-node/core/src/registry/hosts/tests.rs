@@ -30,7 +30,10 @@ fn write(catalog: &mut Catalog, writes: Vec<RowWrite>) -> bool {
 /// Returns a catalog with an invitation that was created at time 0, and the hash of its secret.
 fn invited(roles: &[&str], uses: u32) -> (Catalog, String) {
     let (mut catalog, mut request) = (Catalog::default(), pb::CreateInvitationRequest::default());
-    catalog.apply(1, &Proposal::new(Command::SetFeatureLevel { level: 4 }, Arc::default()));
+    catalog.apply(
+        1,
+        &Proposal::new(Command::SetFeatureLevel { level: registry_catalog::FEATURE_LEVEL }, Arc::default()),
+    );
     request.secret_sha256 = TokenHash::of("secret").to_hex();
     (request.roles, request.uses, request.ttl_ms) = (texts(roles), uses, HOUR_MS);
     let mut writes = invitation_writes(&new_invitation(&request, "root", 0).unwrap(), &[]);

@@ -41,7 +41,6 @@ impl Registry {
             Some(catalog.settings().get(&ServiceName::new(request.service.as_str()).ok()?)?.calls.tcp_port)
         });
         let new = service_token(&row, request, stored_port, access::now_ms())?;
-        core.require_grants(&new.grants).await?;
         let existing = core.watchable.read(|catalog| catalog.tokens().find(&new.hash).cloned());
         let mut response = pb::AddServiceTokenResponse::default();
         (response.name, response.grants) = (new.name.to_string(), new.grants.to_strings());

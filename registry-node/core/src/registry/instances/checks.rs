@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use registry_catalog::{
-    CheckKind, Foreign, HEALTH_LEVEL, Health, InstanceId, LEVEL_4, Record, Role, ServiceName, Spec,
-};
+use registry_catalog::{CheckKind, Health, InstanceId, Record, Role, ServiceName, Spec};
 use tokio::time::Instant;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -93,7 +91,6 @@ impl Registry {
         caller: Caller,
     ) -> Result<Answer<Arc<Record>>, Error> {
         let core = self.authorize("register", Need::OneOf(REGISTER, Some(&spec.service)))?;
-        core.require_support(&spec).await?;
         self.require_hosts(core, &spec).await?;
         let answer = self.propose_registration(spec.clone(), expected, caller.clone()).await?;
         if core.restart_timers(&answer.value).await.map_err(in_doubt)? {
@@ -108,15 +105,6 @@ impl Registry {
 }
 
 impl Core {
-    /// Fails unless every member of the cluster can store `spec`.
-    pub(in crate::registry) async fn require_support(&self, spec: &Spec) -> Result<(), Error> {
-        match spec.foreign.as_deref().map(Foreign::level_4_feature) {
-            None => Ok(()),
-            Some(None) => self.require_level(HEALTH_LEVEL, "Consul and Eureka registrations").await,
-            Some(Some(feature)) => self.require_level(LEVEL_4, feature).await,
-        }
-    }
-
     /// Restarts the lease, TTLs and removal delays of an incarnation. Returns `false` if it has ended.
     async fn restart_timers(&self, record: &Record) -> Result<bool, Error> {
         let (id, reg_rev) = (record.spec.id.clone(), record.reg_rev);

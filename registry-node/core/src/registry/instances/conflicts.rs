@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use registry_catalog::{Catalog, Conflict, Guard, LEVEL_4, Role, Spec};
+use registry_catalog::{Conflict, Guard, Role, Spec};
 
 use crate::{
     access::{Need, REGISTER},
@@ -10,23 +10,6 @@ use crate::{
 };
 
 impl Registry {
-    /// Returns the guard to propose with a registration. `guard` is that of the caller's grants. Below feature level 4
-    /// the catalog ignores conflicts, so this node's copy decides.
-    pub(in crate::registry) fn registration_guard(
-        &self,
-        core: &Core,
-        spec: &Spec,
-        guard: Option<Guard>,
-    ) -> Result<Option<Guard>, Error> {
-        if guard.is_none() && spec.checks().is_empty() {
-            return Ok(None);
-        }
-        if core.watchable.read(Catalog::feature_level) >= LEVEL_4 {
-            return Ok(guard.or_else(|| Some(Guard::any_service())));
-        }
-        self.conflict(core, spec).map_or(Ok(guard), Err)
-    }
-
     /// Returns the error for the conflict of `spec` in this node's catalog, if it has one.
     pub(in crate::registry) fn conflict(&self, core: &Core, spec: &Spec) -> Option<Error> {
         let guard = self.identity().grants().guard(REGISTER).unwrap_or_else(Guard::any_service);

@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use flux_records::{ExpiredInstance, Notice, Topic};
-use registry_catalog::{Command, InstanceId, LEVEL_8, Outcome, Role, ServiceName, Spec, Status};
+use registry_catalog::{Command, InstanceId, Outcome, Role, ServiceName, Spec, Status};
 
 use crate::{
     access::Need,
@@ -30,11 +30,8 @@ impl Registry {
         caller: &Caller,
     ) -> Result<(), Error> {
         let core = self.authorize(operation, Need::OneOf(roles, None))?;
-        let may_be_served = core.watchable.read(|catalog| {
-            catalog.get(id).is_none()
-                && catalog.feature_level() >= LEVEL_8
-                && catalog.roster().iter().len() > 0
-        });
+        let may_be_served =
+            core.watchable.read(|catalog| catalog.get(id).is_none() && catalog.roster().iter().len() > 0);
         if !may_be_served || order == Some(Status::Up) {
             return Ok(());
         }

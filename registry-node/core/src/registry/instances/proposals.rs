@@ -63,16 +63,13 @@ impl Registry {
         };
         let operation = operation(&command);
         let core: &Core = self.authorize(operation, Need::OneOf(roles, service))?;
-        let mut guard = self.identity().grants().guard(roles);
-        if guard.is_some() && !self.records_identity() {
-            // Older members cannot apply a guard, so this node's catalog decides.
-            guard = None;
-            self.require(operation, Need::OfRecord(roles, core.service_of(id).as_ref()))?;
-        }
+        let guard = self.identity().grants().guard(roles);
         let guard = match &command {
-            Command::Register { spec, .. } => self
-                .registration_guard(core, spec, guard)?
-                .map(|guard| (guard, Guarded::Registration(spec.clone()))),
+            Command::Register { spec, .. } => {
+                // The catalog looks for conflicts, such as a check id that is taken, only if there is a guard.
+                let guard = guard.or_else(|| (!spec.checks().is_empty()).then(Guard::any_service));
+                guard.map(|guard| (guard, Guarded::Registration(spec.clone())))
+            }
             _ => guard.map(|guard| (guard, Guarded::Instance(id.clone(), roles))),
         };
         let (encoded, attempt) = self.encode(core, operation, command, caller, guard);
@@ -110,7 +107,8 @@ impl Registry {
         caller: Caller,
         participant: Option<String>,
     ) -> Result<Effect, Error> {
-        let (repeats, participant) = (caller.repeats, participant.filter(|_| self.records_identity()));
+        let (repeats, participant) =
+            (caller.repeats, participant.filter(|_| self.identity().is_authenticated()));
         let guard = participant.map(|id| (Guard::any_service(), Guarded::Participant(id)));
         let (encoded, attempt) = self.encode(core, operation(&command), command, caller, guard);
         self.submit(core, encoded, attempt, repeats).await
@@ -192,7 +190,7 @@ impl Registry {
         guard: Option<Guard>,
     ) -> EncodedProposal {
         let mut cause = consensus::provenance(caller.by, caller.why);
-        if self.records_identity() {
+        if self.identity().is_authenticated() {
             Arc::make_mut(&mut cause).identity = self.identity().name().into();
         }
         EncodedProposal::new(Proposal { command, cause, origin: caller.origin, guard })

@@ -33,8 +33,8 @@ impl Registry {
     /// Registers a validated `spec` and grants its lease. With `expected`, the record must be at that revision, where 0
     /// means not registered.
     ///
-    /// A spec with [`Spec::foreign`] needs feature level 3. If it equals the stored record, the call only restarts the
-    /// instance's lease, TTL checks and removal delays.
+    /// If a spec with [`Spec::foreign`] equals the stored record, the call only restarts the instance's lease,
+    /// TTL checks and removal delays.
     pub async fn register(
         &self,
         spec: Spec,

@@ -26,7 +26,6 @@ impl Registry {
     ) -> Result<Answer<KeyChanges>, Error> {
         let (core, deadline) = (self.authorize_selector(&selector)?, Instant::now() + wait);
         let _permit = core.watcher_permit(peer)?;
-        core.require_keys().await?;
         core.consensus.caught_up()?;
         let is_ours = cluster_id.is_empty() || cluster_id == &*core.consensus.cluster_id();
         if !is_ours
@@ -139,7 +138,6 @@ impl Core {
         is_unchanged: impl FnOnce() -> bool,
     ) -> Result<(), Error> {
         let _permit = self.watcher_permit(peer)?;
-        self.require_keys().await?;
         if !self.has_key_revision(index).await? {
             return Ok(());
         }

@@ -68,7 +68,6 @@ impl Registry {
         caller: Caller,
     ) -> Result<KeyOutcome, Error> {
         command.validate()?;
-        core.require_keys().await?;
         let mut entry = self.audit(operation, || {
             let mut fields = describe(&command);
             (fields["by"], fields["why"]) = (caller.by.as_str().into(), caller.why.as_str().into());

@@ -22,13 +22,8 @@ const MESSAGES_MAX: usize = 20;
 
 /// Returns whether a route's stored JSON names a policy.
 pub fn has_policy(json: &[u8]) -> bool {
-    has_key(json, "policy")
-}
-
-/// Returns whether a route's stored JSON has the top-level `key`.
-pub fn has_key(json: &[u8], key: &str) -> bool {
-    str::from_utf8(json).is_ok_and(|text| text.contains(key))
-        && serde_json::from_slice::<serde_json::Value>(json).is_ok_and(|route| route.get(key).is_some())
+    str::from_utf8(json).is_ok_and(|text| text.contains("policy"))
+        && serde_json::from_slice::<serde_json::Value>(json).is_ok_and(|route| route.get("policy").is_some())
 }
 
 /// Fails if the new routes would lift a policy, and otherwise returns the warnings.

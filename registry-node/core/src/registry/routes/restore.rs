@@ -65,11 +65,6 @@ impl Registry {
     ) -> Result<Answer<RestoredRows>, Error> {
         let core = self.authorize("restore_rows", Need::Admin)?;
         core.read_fresh(|_| ()).await?;
-        for saved in &routes {
-            if let SavedRoute::Present(_, route, _) = saved {
-                core.require_level_of(route).await?;
-            }
-        }
         let (shared, others): (Vec<_>, Vec<_>) =
             routes.iter().partition(|it| matches!(it, SavedRoute::Present(.., true)));
         let restore = |saved| self.restore_route(core, saved, replace, caller.clone());

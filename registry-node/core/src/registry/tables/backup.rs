@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use flux_records::{DEPLOYS_JSON, PauseOwner, PlacementRow};
+use flux_records::{PauseOwner, PlacementRow};
 use futures_util::future::join_all;
 use proto::backup::REMOVED_ROUTE;
 use registry_catalog::{
-    FEATURE_LEVEL, Invalid, LEVEL_10,
+    FEATURE_LEVEL, Invalid,
     deploys::{self, Versions},
     tables::{self, RowChange, RowWrite, Table},
 };
@@ -96,13 +96,6 @@ impl Registry {
                 );
                 return Err(Invalid::new("rows", why).into());
             }
-        }
-        let is_json = |write: &RowWrite| matches!(&write.change, RowChange::Put(row) if row.starts_with(&[DEPLOYS_JSON]));
-        if table == Table::Placements || (table == Table::Deploys && writes.iter().any(is_json)) {
-            core.require_level_5("this backup").await?;
-        }
-        if table == Table::Orders {
-            core.require_feature(LEVEL_10, "this backup").await?;
         }
         let is_restored = |catalog: &registry_catalog::Catalog, write: &RowWrite| {
             let row = catalog.table(table).get(&write.key);

@@ -58,10 +58,6 @@ impl Registry {
     ) -> Result<Answer<RowsPage>, Error> {
         let RowsRequest { table, prefix, cursor, wait, with_deleted, history } = request;
         let core = self.authorize("read_rows", to_read(table))?;
-        core.require_tables().await?;
-        if table == Table::Orders {
-            core.require_feature(registry_catalog::LEVEL_10, "the table of orders").await?;
-        }
         let (view, deadline) = (self.view(core, table, &prefix), Instant::now() + wait);
         let (mut at, position) = decode(&cursor, &view).unzip();
         let position = position.flatten().or(core.position_in(&history)?);
@@ -109,7 +105,7 @@ impl Registry {
     }
 }
 
-/// Reads a cursor, and the history position that it has from feature level 8.
+/// Reads a cursor, and its history position if it has one.
 fn decode(text: &str, view: &str) -> Option<(Cursor, Option<Position>)> {
     let (text, position) = match text.split_once('@') {
         Some((text, position)) => (text, Some(Position::parse(position)?)),

@@ -19,7 +19,7 @@ impl Backup {
     pub fn keys(&self) -> impl Iterator<Item = TableRow> + Send + use<> {
         let keys = self.catalog.keys();
         let (revision, lifetime_ms) = (keys.revision(), keys.longest_lifetime_ms());
-        // Without these rows, an older cluster can restore the backup.
+        // A backup without keys has no rows for them.
         let state =
             (!keys.is_empty() || lifetime_ms > 0).then(|| SavedKey::State { revision, lifetime_ms }.to_row());
         let (catalog, mut last) = (self.catalog.clone(), None::<Key>);

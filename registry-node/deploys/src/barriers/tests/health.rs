@@ -8,7 +8,6 @@ impl Leader {
     /// Creates a leader with the participant `p` and a fourth instance, `d`, that has a passing check.
     fn with_check(min_ready: u32) -> Leader {
         let mut leader = Leader::new(min_ready, &["p"]);
-        leader.apply(Command::SetFeatureLevel { level: 3 });
         let check = Check {
             id: "ttl".into(),
             name: "".into(),

@@ -1,6 +1,6 @@
 //! The ends of the roster's entries.
 
-use registry_catalog::{LEVEL_9, Place};
+use registry_catalog::Place;
 
 use super::*;
 
@@ -9,12 +9,6 @@ fn machine(address: &str) -> Place {
 }
 
 impl Leader {
-    fn with_places() -> Leader {
-        let mut leader = Leader::new(0, &[]);
-        leader.apply(Command::SetFeatureLevel { level: LEVEL_9 });
-        leader
-    }
-
     /// Starts a balancer with the name `lb`.
     fn start(&mut self, id: &str, place: Place) {
         self.apply(Command::JoinAt { id: id.into(), name: "lb".into(), place });
@@ -63,7 +57,7 @@ fn new_process_replaces_a_silent_one_at_its_place() {
         (Place::Host, Place::Host, 10, "new Serving"),
         (machine("a"), Place::Host, 0, "new Serving, old Lost"),
     ] {
-        let mut leader = Leader::with_places();
+        let mut leader = Leader::new(0, &[]);
         leader.start("old", old.clone());
         leader.start("new", new.clone());
         leader.run(together, &["old", "new"]);
@@ -76,7 +70,7 @@ fn new_process_replaces_a_silent_one_at_its_place() {
 #[test]
 fn old_process_replaces_its_silent_successor_only_after_a_failed_upgrade() {
     for (has_taken_over, expected) in [(true, "new Lost, old Closing"), (false, "old Serving")] {
-        let mut leader = Leader::with_places();
+        let mut leader = Leader::new(0, &[]);
         leader.start("old", Place::Host);
         leader.start("new", Place::Host);
         leader.run(30, &["old"]);
@@ -93,7 +87,7 @@ fn old_process_replaces_its_silent_successor_only_after_a_failed_upgrade() {
 #[test]
 fn balancer_that_was_closing_is_never_lost() {
     for (place, expected) in [(machine("a"), ""), (Place::Host, "lb-1 Stopped")] {
-        let mut leader = Leader::with_places();
+        let mut leader = Leader::new(0, &[]);
         leader.start("lb-1", place);
         leader.close("lb-1");
         leader.run(1, &[]);
@@ -110,7 +104,7 @@ fn balancer_that_was_closing_is_never_lost() {
 
 #[test]
 fn new_leader_knows_the_lost_balancers_but_a_jump_of_its_clock_removes_none() {
-    let mut leader = Leader::with_places();
+    let mut leader = Leader::new(0, &[]);
     leader.start("gone", machine("a"));
     leader.start("back", machine("b"));
     leader.run(15, &[]);
@@ -123,8 +117,8 @@ fn new_leader_knows_the_lost_balancers_but_a_jump_of_its_clock_removes_none() {
 
 #[test]
 fn balancer_without_a_place_joins_again() {
-    let mut leader = Leader::new(0, &["lb"]);
-    leader.apply(Command::SetFeatureLevel { level: LEVEL_9 });
+    let mut leader = Leader::new(0, &[]);
+    leader.apply(Command::Join { id: "lb".into(), name: "lb".into(), service: None });
     let ack = Acknowledgement { id: "lb".into(), seq: 9, ..Acknowledgement::default() };
     assert_eq!(leader.send(&ack), Receipt::NotJoined);
 }
@@ -136,7 +130,7 @@ fn new_process_replaces_a_silent_one_with_its_state_directory() {
     for (directory, together, expected) in [(Some(1), 0, 1), (Some(2), 0, 2), (None, 0, 2), (Some(1), 10, 2)]
     {
         let (old, new) = (id("lb", 7, Some(1)), id("lb", 8, directory));
-        let mut leader = Leader::with_places();
+        let mut leader = Leader::new(0, &[]);
         leader.start(&old, machine("a"));
         leader.start(&new, machine("b"));
         leader.run(together, &[&old, &new]);
@@ -147,7 +141,7 @@ fn new_process_replaces_a_silent_one_with_its_state_directory() {
 
 #[test]
 fn barrier_names_a_stopped_balancer() {
-    let mut leader = Leader::with_places();
+    let mut leader = Leader::new(0, &[]);
     leader.start("old", Place::Host);
     leader.close("old");
     leader.run(20, &[]);

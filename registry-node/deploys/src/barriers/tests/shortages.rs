@@ -2,7 +2,7 @@
 
 use flux_records::{calls::CallsChange, drain::HostDrain};
 use registry_catalog::{
-    LEVEL_9, Place,
+    Place,
     tables::{RowWrite, Table},
 };
 
@@ -15,7 +15,6 @@ fn site(steps: &[&str]) -> Leader {
     for name in ["a", "b", "c"] {
         leader.apply(Command::Deregister { id: id(name), reg_rev: None });
     }
-    leader.apply(Command::SetFeatureLevel { level: LEVEL_9 });
     leader.apply(Command::JoinAt { id: "lb".into(), name: "lb".into(), place: Place::Host });
     let mut ack = Acknowledgement { id: "lb".into(), seq: 1, ..Acknowledgement::default() };
     let mut details = Details::default();
