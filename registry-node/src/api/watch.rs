@@ -82,7 +82,7 @@ async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
     };
     let registry = auth::registry(&parts.extensions)?;
     let connection = Connection::of(&parts.extensions).cloned();
-    let audience = super::audience::of(&parts.headers, true);
+    let audience = super::audience::of(&parts.headers);
     let history = history_of(&parts.headers).map(str::to_owned);
     drop(parts); // otherwise it would live as long as the watch
     let mut inbound = Streaming::new_request(Requests, body, encoding, Some(api.limits.message_bytes_max));

@@ -17,9 +17,12 @@ async fn status(url: &str) -> u16 {
 }
 
 /// Returns the first response to a watch of all services.
-async fn watch(cluster: &Cluster, headers: &[(&str, &str)]) -> String {
+async fn watch(cluster: &Cluster) -> String {
     let url = format!("{}/v1/watch", rest_urls(cluster)["node-1"]);
-    Client::new(false).send(http::request("GET", &url, headers, "")).await.text()
+    Client::new(false)
+        .send(http::request("GET", &url, &[("content-type", "application/json")], ""))
+        .await
+        .text()
 }
 
 #[test]
@@ -60,23 +63,19 @@ fn service_stays_private_through_restores_and_restarts() {
 }
 
 #[test]
-fn older_balancer_prevents_the_setting_or_gets_no_instance() {
+fn participant_without_the_feature_prevents_the_setting_and_only_balancers_get_marks() {
     with_cluster(
         Options { nodes: 1, balancers: 0, backends: 1, ..options("internal_older") },
         async |cluster| {
-            let (older, as_older) =
-                (client(cluster).participate("edge", None), [("content-type", "application/json")]);
+            let older = client(cluster).participate("edge", None);
             older.joined().await;
             assert!(expect(cluster, 6, &SET).await.contains("the balancer edge is too old"));
             let mut survivor = flux::Instance::new("survivor", "127.0.0.1", 1);
             survivor.metadata.insert("flux.internal".to_owned(), "lost-cluster:1".to_owned());
             let _registration = client(cluster).register(survivor).await.expect("the node is ready");
-            let seen = watch(cluster, &as_older).await;
-            assert!(seen.contains("hello") && !seen.contains("survivor"), "{seen}");
             older.leave().await;
             expect(cluster, 0, &SET).await;
-            assert!(!watch(cluster, &as_older).await.contains("hello"));
-            let plain = watch(cluster, &[]).await;
+            let plain = watch(cluster).await;
             assert!(plain.contains("hello") && plain.matches("flux.internal").count() == 1, "{plain}");
             let first = client(cluster).participate("new", None).watch().next().await;
             assert_eq!(format!("{first:?}").matches("flux.internal").count(), 2, "{first:?}");

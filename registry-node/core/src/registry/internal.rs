@@ -1,4 +1,4 @@
-//! Keeps internal services away from the public listeners of balancers, old and new, and routed services away from
+//! Keeps internal services away from the public listeners of balancers, and routed services away from
 //! their default pools.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -22,24 +22,18 @@ use crate::{
 const REPORTS_WAIT: Duration = Duration::from_secs(2);
 const REPORTS_POLL: Duration = Duration::from_millis(100);
 
-/// A watcher of all services that gets the internal ones differently.
+/// A watcher of all services that gets the instances of internal services with a [`Mark`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience {
-    /// Their instances have a [`Mark`].
-    Balancer {
-        /// The instances of the services that have had a stored route are marked too.
-        has_default_pool: bool,
-    },
-    /// The watcher may be a balancer that would serve them to the public, so they are omitted.
-    OlderSdk {
-        /// A stream starts with a reset, which removes the instances that the watcher got earlier.
-        is_stream: bool,
-    },
+    /// A balancer that serves only its routes.
+    Balancer,
+    /// A balancer with a default pool. The instances of the services that have had a stored route are marked too.
+    DefaultPool,
 }
 
 /// Adapts updates to an [`Audience`].
 pub(super) struct InternalFilter {
-    pub(super) audience: Audience,
+    audience: Audience,
     services: BTreeSet<ServiceName>,
     /// The settings that `services` reflects.
     mark: Mark,
@@ -60,19 +54,17 @@ impl InternalFilter {
         }
     }
 
-    /// Reads the settings, and returns whether the internal services have changed. Call it after taking an update, so
-    /// that the settings are at least as new.
-    pub(super) fn refresh(&mut self, catalog: &Catalog) -> bool {
+    /// Reads the settings. Call it after taking an update, so that the settings are at least as new.
+    pub(super) fn refresh(&mut self, catalog: &Catalog) {
         self.lineage = catalog.lineage().clone();
-        if self.audience == (Audience::Balancer { has_default_pool: true }) {
+        if self.audience == Audience::DefaultPool {
             self.routed = Some(catalog.routed_services(self.routed.take()));
         }
         let settings = catalog.settings();
-        if std::mem::replace(&mut self.mark.revision, settings.revision()) == settings.revision() {
-            return false;
+        if std::mem::replace(&mut self.mark.revision, settings.revision()) != settings.revision() {
+            self.services =
+                settings.iter().filter(|(_, of)| of.internal).map(|(name, _)| name.clone()).collect();
         }
-        let services = settings.iter().filter(|(_, of)| of.internal).map(|(name, _)| name.clone()).collect();
-        std::mem::replace(&mut self.services, services) != self.services
     }
 
     pub(super) fn apply(&self, update: Update) -> Update {
@@ -82,17 +74,13 @@ impl InternalFilter {
                 if !all().any(|record| self.concerns(record)) {
                     return Update::Reset { snapshot, turn };
                 }
-                let records = all().filter_map(|record| self.record(record)).collect();
+                let records = all().map(|record| self.record(record)).collect();
                 Update::Reset { snapshot: Arc::new(Snapshot::new(snapshot.revision, records)), turn }
             }
-            Update::Events { revision, batches } => {
-                let batches: Vec<_> = batches.into_iter().filter_map(|shared| self.batch(shared)).collect();
-                if batches.is_empty() {
-                    Update::Progress { revision }
-                } else {
-                    Update::Events { revision, batches }
-                }
-            }
+            Update::Events { revision, batches } => Update::Events {
+                revision,
+                batches: batches.into_iter().map(|shared| self.batch(shared)).collect(),
+            },
             progress @ Update::Progress { .. } => progress,
         }
     }
@@ -101,21 +89,13 @@ impl InternalFilter {
         self.is_internal(record) || self.is_routed(record)
     }
 
-    fn is_for_balancer(&self) -> bool {
-        matches!(self.audience, Audience::Balancer { .. })
-    }
-
     fn is_routed(&self, record: &Record) -> bool {
         let has_own_mark = || record.spec.metadata.get(ROUTED_KEY).is_some();
         self.routed.as_ref().is_some_and(|routed| routed.contains(record.service()) || has_own_mark())
     }
 
-    /// A mark of another cluster means that the setting was lost with that cluster's data.
     fn is_internal(&self, record: &Record) -> bool {
-        let own_mark = || record.spec.metadata.get(MARK_KEY).and_then(Mark::parse);
-        self.services.contains(record.service())
-            || self.has_lost_mark(record)
-            || !self.is_for_balancer() && own_mark().is_some_and(|mark| !mark.is_reached_by(&self.mark))
+        self.services.contains(record.service()) || self.has_lost_mark(record)
     }
 
     /// Returns whether the record's own mark may be from a history that a rollback has lost. Later settings would otherwise
@@ -131,38 +111,33 @@ impl InternalFilter {
         })
     }
 
-    fn batch(&self, shared: Arc<Shared>) -> Option<Arc<Shared>> {
+    fn batch(&self, shared: Arc<Shared>) -> Arc<Shared> {
         let batch = shared.batch();
         if !batch.events.iter().any(|event| self.concerns(&event.record)) {
-            return Some(shared);
+            return shared;
         }
         let adapt = |event: &Event| match event.kind {
-            EventKind::Put => Some(Event { record: self.record(&event.record)?, ..event.clone() }),
-            EventKind::Delete | EventKind::Expire => Some(event.clone()),
+            EventKind::Put => Event { record: self.record(&event.record), ..event.clone() },
+            EventKind::Delete | EventKind::Expire => event.clone(),
         };
-        let events: Vec<Event> = batch.events.iter().filter_map(adapt).collect();
-        (!events.is_empty())
-            .then(|| Arc::new(Shared::new(Arc::new(Batch { revision: batch.revision, events }))))
+        let events = batch.events.iter().map(adapt).collect();
+        Arc::new(Shared::new(Arc::new(Batch { revision: batch.revision, events })))
     }
 
-    fn record(&self, record: &Arc<Record>) -> Option<Arc<Record>> {
+    fn record(&self, record: &Arc<Record>) -> Arc<Record> {
         if !self.concerns(record) {
-            return Some(record.clone());
+            return record.clone();
         }
-        self.is_for_balancer().then(|| {
-            let mark = self.is_internal(record).then(|| match self.services.contains(record.service()) {
-                true => self.mark.to_string(),
-                false => Mark::lost(&self.mark.cluster_id).to_string(),
-            });
-            let routed = self.is_routed(record).then_some((ROUTED_KEY, self.mark.cluster_id.as_str()));
-            let marks =
-                Vec::from_iter(mark.as_deref().map(|mark| (MARK_KEY, mark)).into_iter().chain(routed));
-            let others =
-                record.spec.metadata.iter().filter(|(key, _)| marks.iter().all(|(own, _)| own != key));
-            let mut marked = Record::clone(record);
-            Arc::make_mut(&mut marked.spec).metadata = others.chain(marks.iter().copied()).collect();
-            Arc::new(marked)
-        })
+        let mark = self.is_internal(record).then(|| match self.services.contains(record.service()) {
+            true => self.mark.to_string(),
+            false => Mark::lost(&self.mark.cluster_id).to_string(),
+        });
+        let routed = self.is_routed(record).then_some((ROUTED_KEY, self.mark.cluster_id.as_str()));
+        let marks = Vec::from_iter(mark.as_deref().map(|mark| (MARK_KEY, mark)).into_iter().chain(routed));
+        let others = record.spec.metadata.iter().filter(|(key, _)| marks.iter().all(|(own, _)| own != key));
+        let mut marked = Record::clone(record);
+        Arc::make_mut(&mut marked.spec).metadata = others.chain(marks.iter().copied()).collect();
+        Arc::new(marked)
     }
 }
 

@@ -120,12 +120,7 @@ impl Watcher {
         loop {
             let mut update = self.next_unfiltered().await?;
             if let Some(internal) = &mut self.internal {
-                if self.cursor.read(|catalog| internal.refresh(catalog))
-                    && matches!(internal.audience, Audience::OlderSdk { is_stream: true })
-                    && !matches!(update, Update::Reset { .. })
-                {
-                    self.cursor.start_over();
-                }
+                self.cursor.read(|catalog| internal.refresh(catalog));
                 update = internal.apply(update);
             }
             let Some(grants) = &self.filter else { return Ok(update) };

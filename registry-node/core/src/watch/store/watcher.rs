@@ -169,11 +169,6 @@ impl Watcher {
         self.subscription.service.is_none()
     }
 
-    /// Makes the next update a reset.
-    pub(crate) fn start_over(&mut self) {
-        self.cursor = None;
-    }
-
     /// Runs a short query of the current catalog.
     pub(crate) fn read<T>(&self, query: impl FnOnce(&Catalog) -> T) -> T {
         self.subscription.watchable.read(query)

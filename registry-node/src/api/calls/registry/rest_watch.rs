@@ -78,8 +78,7 @@ pub async fn serve(
     };
     let source = Source { cluster_id: &cluster_id, history: history.map(position) };
     let watcher = registry.watch(service, source, since, min_revision, peer).await;
-    let mut watcher =
-        watcher.map_err(|error| api.problem(error))?.for_audience(audience::of(&headers, false));
+    let mut watcher = watcher.map_err(|error| api.problem(error))?.for_audience(audience::of(&headers));
     if event_source::accepts_events(&headers) {
         let events = server_sent(api, watcher, stop).await?;
         return Ok(Sse::new(slow_consumer::track_reads(events)).into_response());
