@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Digests, LostBalancers, PinnedImage, ReleaseId, level_5};
+use crate::{Digests, LostBalancers, PinnedImage, ReleaseId, json_only};
 
 /// The maximum number of entries in [`Report::copies`], and of [`Report::notes`].
 pub const ENTRIES_MAX: usize = 8;
@@ -36,12 +36,12 @@ pub struct Assignment {
     pub deploy_id: u64,
     /// Identifies this assignment to the registry.
     pub revision: u64,
-    /// What a supervisor must do besides. `None` if the follower has no [`Profile`], or below feature level 5.
-    #[serde(default, with = "level_5")]
+    /// What a supervisor must do besides. `None` until the registry has responded.
+    #[serde(default)]
     pub orders: Option<Orders>,
 }
 
-/// The part of an [`Assignment`] for a follower with a [`Profile`].
+/// The part of an [`Assignment`] beyond the versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Orders {
@@ -63,7 +63,7 @@ pub struct Orders {
     pub checks: Checks,
     /// Whether a check may get a status from 400 to 499.
     pub allow_status_change: bool,
-    /// A replaced copy keeps running until every balancer has seen its drain. Needs feature level 8, like the fields below.
+    /// A replaced copy keeps running until every balancer has seen its drain.
     pub keeps_copies: bool,
     /// The lost balancers, unless the running deploy ignores them.
     pub lost: Option<LostBalancers>,
@@ -79,7 +79,7 @@ pub struct Orders {
     pub checks_first: bool,
     /// The task whose `--before-deploy` must be stopped, or 0.
     pub aborted_task: u64,
-    /// The ids of the failing copies that still complete requests. Needs feature level 10, like the field below.
+    /// The ids of the failing copies that still complete requests.
     pub working: Vec<String>,
     /// The ids of the failing copies that are up, and that are known to complete no request.
     pub stalled: Vec<String>,
@@ -147,13 +147,13 @@ pub enum TaskKind {
     BeforeDeploy,
     /// Pull the image and take the checks' baseline, because the old copies are about to stop.
     Prepare,
-    /// Replace all copies as a reload does. This and the next two are for clusters with a node or a host of 0.1.3 or earlier.
+    /// Replace all copies as a reload does. This and the next two are no longer assigned, but stored rows may have them.
     Restart,
     /// Pull the image, and replace all copies if its tag has moved.
     Refresh,
     /// The same, and run `--before-deploy` in a new image first.
     RefreshFirst,
-    /// Pull the image, to learn whether its tag has moved. Needs feature level 8.
+    /// Pull the image, to learn whether its tag has moved.
     Load,
 }
 
@@ -197,7 +197,7 @@ pub struct Report {
     pub output: String,
     /// Whether it obeys [`Orders::keeps_copies`].
     pub can_keep: bool,
-    /// Whether it obeys [`Orders::recorded`] and the fields after that.
+    /// Always true. A leader of 0.1.6 leaves a supervisor without it out of restarts.
     pub can_renew: bool,
     /// The image of the release that should serve.
     pub image: Option<PinnedImage>,
@@ -313,10 +313,10 @@ pub struct CopyReport {
     /// The evidence of a failure, such as `exited with 3`, or what the copy is waiting for.
     pub detail: String,
     /// The number of further copies with this version and state.
-    #[serde(default, with = "level_5")]
+    #[serde(default)]
     pub others: u32,
     /// The generation of its release, or 0.
-    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    #[serde(default, skip_serializing_if = "json_only::is_default")]
     pub generation: u64,
 }
 

@@ -10,7 +10,7 @@ pub mod floating;
 pub mod follow;
 pub mod history;
 pub mod internal;
-pub mod level_5;
+pub mod json_only;
 mod lost;
 mod notice;
 pub mod observations;

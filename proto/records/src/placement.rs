@@ -74,7 +74,7 @@ pub struct Placement {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub runs_command: bool,
     /// How many hung copies its supervisor has replaced in the last 24 hours.
-    #[serde(default, skip_serializing_if = "crate::level_5::is_default")]
+    #[serde(default, skip_serializing_if = "crate::json_only::is_default")]
     pub hung_copies: u32,
     /// Whether the host is drained, and its supervisor does not report.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -10,7 +10,7 @@ pub const GENERATION_KEY: &str = "flux-generation";
 /// The metadata key of an instance that is registered before its checks have ended, so that it can call its own service.
 pub const CHECKING_KEY: &str = "flux-checking";
 
-/// Identifies a release, together with its version label. Needs feature level 8.
+/// Identifies a release, together with its version label.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ReleaseId {

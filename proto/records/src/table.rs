@@ -23,9 +23,9 @@ pub enum Table {
     Pauses,
     /// The index of the hosts and matches that routes hold.
     Claims,
-    /// The hosts that should run each service. Needs feature level 5.
+    /// The hosts that should run each service.
     Placements,
-    /// The operators' orders for the [slots](crate::slot) of supervisors. Needs feature level 10.
+    /// The operators' orders for the [slots](crate::slot) of supervisors.
     Orders,
 }
 

@@ -2,7 +2,10 @@
 //!
 //! The version 1 structs are frozen. A change to the catalog types needs a `V2` struct, a conversion from `V1`, a new
 //! golden test beside the old one, and the next [`FEATURE_LEVEL`]. A new enum variant goes at the end, which leaves the
-//! encoding of the others unchanged. Each value is written with the lowest version that has its variant.
+//! encoding of the others unchanged. Every value is written with the newest version.
+//!
+//! The catalog hash covers the encoding of each numbered command, so the variant that a command is encoded as must not
+//! change either.
 
 mod access;
 mod convert;
@@ -27,13 +30,10 @@ use super::{
     types::lineage::LineageCommand,
     types::presence::{Phase, Place},
     types::rows::Table,
-    types::{Command, Foreign, Health, Invalid, Outcome, Proposal, Refusal, Status, Traffic},
+    types::{Health, Invalid, Outcome, Proposal, Refusal, Status, Traffic},
 };
 
-/// The newest format version of proposals and outcomes. Version 2 adds the variants of feature level 1. Version 3
-/// adds those of level 2, and appends the identity to both and the guard to a proposal. Version 4 adds the
-/// variant of level 3, and appends the foreign part of the spec to both. Version 5 adds the variants of level 4, and
-/// versions 6 to 11 those of levels 5 to 10.
+/// The format version of proposals and outcomes. The last release must be able to read it.
 const VERSION: u16 = 11;
 
 /// The highest feature level that this binary supports. Anything that older binaries cannot read, or would apply
@@ -46,150 +46,22 @@ pub const FEATURE_LEVEL: u32 = 10;
 /// to this level first.
 pub const FEATURE_LEVEL_MIN: u32 = 10;
 
-/// The feature level that adds deploy barriers and service settings, and makes maintenance outlast a registration.
-pub const DEPLOYS_LEVEL: u32 = 1;
-
-/// The feature level that adds tokens, identities and guards.
-pub const AUTH_LEVEL: u32 = 2;
-
-/// The feature level that adds foreign instances, their checks, and a revision for each service.
-pub const HEALTH_LEVEL: u32 = 3;
-
-/// The feature level that adds gRPC checks and HTTP checks that disable redirects, the least drain time and the previous
-/// shares of a service, and the rules of [`Catalog::conflict`](super::Catalog::conflict). It also stores a check's new
-/// output without a change of health, and adds the [`tables`](super::tables) and the grants for them.
-pub const LEVEL_4: u32 = 4;
-
-/// The feature level that adds placements, and the rows of deploys in JSON: restarts, tasks, standby and their pauses.
-/// It also adds the grant `logs`.
-pub const LEVEL_5: u32 = 5;
-
-/// The feature level that adds the settings `internal` and `max_requests`, and the host role `internal`.
-pub const LEVEL_6: u32 = 6;
-
-/// The feature level that adds the [`keys`](super::keys) and the grants for them.
-pub const LEVEL_7: u32 = 7;
-
-/// The feature level of history ids, the rollback alarm, the remaining times of sessions and lock delays, the settings of
-/// internal calls and the grant `tcp-port`.
-pub const LEVEL_8: u32 = 8;
-
-/// The feature level that adds the key `bufferRequests` to stored routes, the places and phases of balancers, and drains
-/// of hosts that leave the instances' own statuses alone.
-pub const LEVEL_9: u32 = 9;
-
-/// The feature level that adds retiring instances, and the orders for the slots of supervisors.
-pub const LEVEL_10: u32 = 10;
-
 /// Encodes a proposal for replication.
 pub fn encode_proposal(proposal: &Proposal) -> Vec<u8> {
-    let (identity, foreign) = (proposal.cause.identity.as_str(), proposal.command.foreign());
-    let version = match proposal.command {
-        Command::Retire { .. } | Command::WriteRows { table: Table::Orders, .. } => 11,
-        Command::JoinAt { .. } | Command::SetPhase { .. } => 10,
-        Command::Keys(ref command) if matches!(**command, KeyCommand::SetRemaining { .. }) => 9,
-        Command::Lineage(_) => 9,
-        Command::SetSettings { ref change, .. } if !change.calls.is_empty() => 9,
-        Command::CreateToken { ref token, .. } if token.grants.needs_level_8() => 9,
-        Command::Keys(_) => 8,
-        Command::CreateToken { ref token, .. } if token.grants.needs_level_7() => 8,
-        _ if foreign.and_then(Foreign::level_4_feature).is_some() => 5,
-        Command::SetSettings { ref change, .. } if change.needs_level_6() => 7,
-        Command::SetSettings { ref change, .. } if change.needs_level_4() => 5,
-        Command::CreateToken { ref token, .. } if token.grants.needs_level_5() => 6,
-        Command::CreateToken { ref token, .. } if token.grants.needs_level_4() => 5,
-        Command::WriteRows { table: Table::Placements, .. } => 6,
-        Command::WriteRows { .. } | Command::SetRoutes(_) => 5,
-        Command::SetHealth { .. } => 4,
-        _ if foreign.is_some() => 4,
-        _ if !identity.is_empty() || proposal.guard.is_some() => 3,
-        Command::Register { .. }
-        | Command::Deregister { .. }
-        | Command::SetStatus { .. }
-        | Command::Expire { .. }
-        | Command::SetFeatureLevel { .. } => 1,
-        Command::Join { .. }
-        | Command::Leave { .. }
-        | Command::SetSettings { .. }
-        | Command::Drain { .. } => 2,
-        Command::CreateToken { .. } | Command::RevokeToken { .. } => 3,
-    };
-    let base = ProposalV1::from(proposal);
-    if version < 3 {
-        return envelope::seal(Kind::COMMAND, version, &base);
-    }
     let guard = proposal.guard.as_ref().map(|guard| guard.scopes().iter().map(ScopeV3::from).collect());
-    let base = ProposalV3 { base, identity, guard };
-    match version {
-        3 => envelope::seal(Kind::COMMAND, version, &base),
-        _ => envelope::seal(Kind::COMMAND, version, &ProposalV4 { base, foreign: foreign.map(Into::into) }),
-    }
-}
-
-/// Decodes the output of [`encode_proposal`].
-pub fn decode_proposal(bytes: &[u8]) -> Result<Proposal, envelope::Error> {
-    let proposal = match open(bytes, Kind::COMMAND)? {
-        (..3, payload) => {
-            let base = ProposalV3 { base: envelope::decode(payload)?, identity: "", guard: None };
-            ProposalV4 { base, foreign: None }
-        }
-        (3, payload) => ProposalV4 { base: envelope::decode(payload)?, foreign: None },
-        (_, payload) => envelope::decode(payload)?,
-    };
-    proposal.try_into().map_err(invalid)
+    let base = ProposalV3 { base: proposal.into(), identity: &proposal.cause.identity, guard };
+    let foreign = proposal.command.foreign().map(Into::into);
+    envelope::seal(Kind::COMMAND, VERSION, &ProposalV4 { base, foreign })
 }
 
 /// Encodes an outcome for sending to another node.
 pub fn encode_outcome(outcome: &Outcome) -> Vec<u8> {
-    let (base, identity) = (OutcomeV1::from(outcome), outcome.identity());
-    match outcome_version(outcome) {
-        version @ ..3 => envelope::seal(Kind::OUTCOME, version, &base),
-        3 => envelope::seal(Kind::OUTCOME, 3, &OutcomeV3 { base, identity }),
-        version => {
-            let (base, foreign) = (OutcomeV3 { base, identity }, outcome.foreign().map(Into::into));
-            envelope::seal(Kind::OUTCOME, version, &OutcomeV4 { base, foreign })
-        }
-    }
-}
-
-/// Returns the lowest version that can encode `outcome`.
-pub fn outcome_version(outcome: &Outcome) -> u16 {
-    match outcome {
-        Outcome::Lineage { .. } | Outcome::Refused(Refusal::PortUnavailable) => 9,
-        Outcome::SettingsSet { settings, .. } if !settings.calls.is_default() => 9,
-        Outcome::Keys(_) => 8,
-        _ if outcome.foreign().and_then(Foreign::level_4_feature).is_some() => 5,
-        Outcome::SettingsSet { settings, .. } if settings.needs_level_6() => 7,
-        Outcome::SettingsSet { settings, .. } if settings.needs_level_4() => 5,
-        Outcome::RowsWritten(_)
-        | Outcome::Refused(Refusal::CheckTaken | Refusal::RowChanged { .. } | Refusal::RouteTaken) => 5,
-        _ if outcome.foreign().is_some() => 4,
-        _ if !outcome.identity().is_empty() => 3,
-        Outcome::TokenCreated
-        | Outcome::TokenRevoked { .. }
-        | Outcome::Refused(Refusal::Forbidden | Refusal::TokenExists | Refusal::Revoked) => 3,
-        Outcome::Joined
-        | Outcome::Left { .. }
-        | Outcome::SettingsSet { .. }
-        | Outcome::Refused(Refusal::BudgetNotMet | Refusal::Full) => 2,
-        _ => 1,
-    }
-}
-
-/// Decodes the output of [`encode_outcome`].
-pub fn decode_outcome(bytes: &[u8]) -> Result<Outcome, envelope::Error> {
-    let OutcomeV4 { base: OutcomeV3 { base, identity }, foreign } = match open(bytes, Kind::OUTCOME)? {
-        (..3, payload) => {
-            OutcomeV4 { base: OutcomeV3 { base: envelope::decode(payload)?, identity: "" }, foreign: None }
-        }
-        (3, payload) => OutcomeV4 { base: envelope::decode(payload)?, foreign: None },
-        (_, payload) => envelope::decode(payload)?,
-    };
-    base.into_outcome(identity, foreign.map(ForeignV4::into_foreign)).map_err(invalid)
+    let base = OutcomeV3 { base: outcome.into(), identity: outcome.identity() };
+    envelope::seal(Kind::OUTCOME, VERSION, &OutcomeV4 { base, foreign: outcome.foreign().map(Into::into) })
 }
 
 /// Returns the version and the payload.
-fn open(bytes: &[u8], kind: Kind) -> Result<(u16, &[u8]), envelope::Error> {
+pub fn open(bytes: &[u8], kind: Kind) -> Result<(u16, &[u8]), envelope::Error> {
     let (version, payload) = envelope::open(bytes, kind)?;
     envelope::require_version(kind, version, VERSION)?;
     Ok((version, payload))
@@ -204,7 +76,7 @@ pub fn invalid(error: Invalid) -> envelope::Error {
 // The structs borrow their data, because every node encodes every command to compute its digest and record hash.
 
 #[derive(Serialize, Deserialize)]
-struct ProposalV1<'a> {
+pub struct ProposalV1<'a> {
     #[serde(borrow)]
     command: CommandV1<'a>,
     #[serde(borrow)]
@@ -214,37 +86,37 @@ struct ProposalV1<'a> {
 }
 
 #[derive(Serialize, Deserialize)]
-struct ProposalV3<'a> {
+pub struct ProposalV3<'a> {
     #[serde(borrow)]
-    base: ProposalV1<'a>,
-    identity: &'a str,
-    guard: Option<Vec<ScopeV3<'a>>>,
+    pub base: ProposalV1<'a>,
+    pub identity: &'a str,
+    pub guard: Option<Vec<ScopeV3<'a>>>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct OutcomeV3<'a> {
+pub struct OutcomeV3<'a> {
     #[serde(borrow)]
-    base: OutcomeV1<'a>,
+    pub base: OutcomeV1<'a>,
     /// The identity in the provenance of the outcome's record.
-    identity: &'a str,
+    pub identity: &'a str,
 }
 
 #[derive(Serialize, Deserialize)]
-struct ProposalV4<'a> {
+pub struct ProposalV4<'a> {
     #[serde(borrow)]
-    base: ProposalV3<'a>,
+    pub base: ProposalV3<'a>,
     /// The foreign part of the spec that the command registers.
     #[serde(borrow)]
-    foreign: Option<ForeignV4<'a>>,
+    pub foreign: Option<ForeignV4<'a>>,
 }
 
 #[derive(Serialize, Deserialize)]
-struct OutcomeV4<'a> {
+pub struct OutcomeV4<'a> {
     #[serde(borrow)]
-    base: OutcomeV3<'a>,
+    pub base: OutcomeV3<'a>,
     /// The foreign part of the outcome's record.
     #[serde(borrow)]
-    foreign: Option<ForeignV4<'a>>,
+    pub foreign: Option<ForeignV4<'a>>,
 }
 
 #[derive(Serialize, Deserialize)]

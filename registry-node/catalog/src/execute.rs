@@ -6,9 +6,9 @@ use failpoints::Bug;
 use flux_records::{drain::HostDrain, slot::FAILING_KEY};
 
 use super::{
-    Catalog, Command, Event, EventKind, Health, InstanceId, LEVEL_4, LEVEL_10, Moment, Outcome, Participant,
-    Phase, Place, Presence, Provenance, Record, Refusal, ServiceName, Spec, Status, clip_output,
-    hash::SpecHash, keys::KeyBatch, tables::Table,
+    Catalog, Command, Event, EventKind, Health, InstanceId, Moment, Outcome, Participant, Phase, Place,
+    Presence, Provenance, Record, Refusal, Rule, ServiceName, Spec, Status, clip_output, hash::SpecHash,
+    keys::KeyBatch, tables::Table,
 };
 
 impl Catalog {
@@ -167,7 +167,7 @@ impl Catalog {
         let expired = self.expired.remove(&spec.id);
         let earlier = expired.as_ref().or(stored.as_ref());
         let in_maintenance = earlier.filter(|record| {
-            self.stays_in_maintenance(record) || (expired.is_some() && self.feature_level < LEVEL_10)
+            self.stays_in_maintenance(record) || (expired.is_some() && !self.follows(Rule::Slots))
         });
         let changed = match &in_maintenance {
             Some(stored) if spec.foreign.is_some() => stored.changed.clone(),
@@ -222,7 +222,7 @@ impl Catalog {
         output: &str,
         cause: &Arc<Provenance>,
     ) -> (Outcome, Vec<Event>) {
-        let (output, stores_output) = (clip_output(output), self.feature_level >= LEVEL_4);
+        let (output, stores_output) = (clip_output(output), self.follows(Rule::CheckOutput));
         let mut changed = Record::clone(&record);
         let mut foreign = Arc::make_mut(&mut changed.spec).foreign.iter_mut();
         let found =

@@ -99,10 +99,6 @@ impl Role {
     fn is_for_keys(self) -> bool {
         matches!(self, Role::KeyRead | Role::KeyWrite)
     }
-
-    fn needs_level_4(self) -> bool {
-        matches!(self, Role::Deploy | Role::Route | Role::Certificates)
-    }
 }
 
 /// The services, hosts or keys that a grant applies to.
@@ -307,21 +303,6 @@ impl Grants {
     /// Returns whether the caller may read and write the sealed certificates.
     pub fn allows_certificates(&self) -> bool {
         self.covers(&Grant { role: Role::Certificates, scope: Scope::Hosts(HostScope::All) })
-    }
-
-    /// Returns whether a token with these grants can be stored only from feature level 4.
-    pub fn needs_level_4(&self) -> bool {
-        self.iter().any(|grant| grant.role.needs_level_4())
-    }
-
-    /// Returns whether a token with these grants can be stored only from feature level 5.
-    pub fn needs_level_5(&self) -> bool {
-        self.iter().any(|grant| grant.role == Role::Logs)
-    }
-
-    /// Returns whether a token with these grants can be stored only from feature level 8.
-    pub fn needs_level_8(&self) -> bool {
-        self.iter().any(|grant| grant.role == Role::TcpPort)
     }
 
     /// Returns the guard for a write that one of `roles` allows, or `None` if it is allowed for every service.

@@ -1,13 +1,13 @@
 //! Checks a proposal's guard against the catalog at the moment when the proposal is applied.
 
-use super::{Catalog, Command, Conflict, Guard, InstanceId, LEVEL_4, Refusal, Scope, ServiceName};
+use super::{Catalog, Command, Conflict, Guard, InstanceId, Refusal, Rule, Scope, ServiceName};
 
 impl Catalog {
     /// Returns why a command with this guard is refused, if it is.
     pub(crate) fn refusal(&self, guard: &Guard, identity: &str, command: &Command) -> Option<Refusal> {
         match command {
             _ if !self.permits(guard, identity, command) => Some(Refusal::Forbidden),
-            Command::Register { spec, .. } if self.feature_level >= LEVEL_4 => {
+            Command::Register { spec, .. } if self.follows(Rule::Conflicts) => {
                 match self.conflict(spec, guard)? {
                     Conflict::Check { .. } => Some(Refusal::CheckTaken),
                     _ => Some(Refusal::Forbidden),

@@ -1,15 +1,13 @@
-//! Applies the drains of hosts to their instances, from feature level 9.
+//! Applies the drains of hosts to their instances.
 //!
 //! An instance's own status and its host's drain are separate facts. Clients know only one status, so an instance that is
 //! up on a drained host is stored as in maintenance, with a mark. The mark follows the host's row in log order.
-
-mod level_8;
 
 use std::sync::Arc;
 
 use flux_records::drain::{HostDrain, KEY_PREFIX, MAINTENANCE_KEY, MaintenanceOwner};
 
-use crate::{Catalog, Event, LEVEL_9, Provenance, Record, Spec, Status, tables::Table};
+use crate::{Catalog, Event, Provenance, Record, Rule, Spec, Status, tables::Table};
 
 impl Spec {
     /// Returns whether only the drain of its host keeps the instance in maintenance.
@@ -17,7 +15,7 @@ impl Spec {
         self.status == Status::Maintenance && self.maintenance_owner() == Some(MaintenanceOwner::Host)
     }
 
-    fn maintenance_owner(&self) -> Option<MaintenanceOwner> {
+    pub(crate) fn maintenance_owner(&self) -> Option<MaintenanceOwner> {
         self.metadata.get(MAINTENANCE_KEY).and_then(MaintenanceOwner::from_label)
     }
 
@@ -39,19 +37,19 @@ impl Catalog {
 
     /// Returns the status that the instance would have if its host were not drained.
     pub fn own_status(&self, spec: &Spec) -> Status {
-        if self.feature_level >= LEVEL_9 && spec.is_drained_with_host() { Status::Up } else { spec.status }
+        if self.follows(Rule::HostDrains) && spec.is_drained_with_host() { Status::Up } else { spec.status }
     }
 
     /// Returns whether the drains of hosts may change a registration that is not in its own maintenance.
     pub(crate) fn drains_may_concern(&self, spec: &Spec) -> bool {
-        self.feature_level >= LEVEL_9
+        self.follows(Rule::HostDrains)
             && (spec.metadata.get(MAINTENANCE_KEY).is_some()
                 || self.table(Table::Pauses).with_prefix(KEY_PREFIX).next().is_some())
     }
 
     /// Returns the own status that a registration asks for.
     pub(crate) fn requested_status(&self, spec: &Spec) -> Status {
-        if self.feature_level >= LEVEL_9 && level_8::repeats_drain(spec, self.host_drains()) {
+        if self.follows(Rule::HostDrains) && self.repeats_drain(spec) {
             Status::Up
         } else {
             self.own_status(spec)
@@ -60,7 +58,7 @@ impl Catalog {
 
     /// Marks and unmarks the instances after a change to the rows of hosts.
     pub(crate) fn follow_host_drains(&mut self, cause: &Provenance) -> Vec<Event> {
-        if self.feature_level < LEVEL_9 {
+        if !self.follows(Rule::HostDrains) {
             return Vec::new();
         }
         let drains = Vec::from_iter(self.host_drains());
@@ -73,7 +71,12 @@ impl Catalog {
     }
 
     /// Gives `records` the own status up, all at one revision.
-    fn mark(&mut self, records: Vec<Arc<Record>>, drains: &[HostDrain], cause: &Provenance) -> Vec<Event> {
+    pub(crate) fn mark(
+        &mut self,
+        records: Vec<Arc<Record>>,
+        drains: &[HostDrain],
+        cause: &Provenance,
+    ) -> Vec<Event> {
         let because = |why: &str| Arc::new(Provenance { why: why.into(), ..cause.clone() });
         let drained = because("the host is drained");
         let resumed = because("the host is resumed");

@@ -11,7 +11,8 @@
 //! `conflict` for the names that services share. [`routes`] decides which service owns a host. `revisions`
 //! keeps a revision for each service, and `lookup` finds instances by the keys of other registries' APIs. `cow_map`
 //! is the map that makes a catalog cheap to clone. [`keys`] is the store of keys, sessions and locks. [`lineage`] tells
-//! this catalog's history from one that a rollback has lost.
+//! this catalog's history from one that a rollback has lost. `migrate` has the readers and the replay rules for the data of
+//! earlier releases.
 //!
 //! [`deploys`] has the recorded versions of the services. `status` derives an instance's status from the operator's order,
 //! which `orders` stores, from its retirement, and from the drain of its host, which `host_drains` follows.
@@ -34,6 +35,7 @@ pub mod lessor;
 pub mod lineage;
 mod lookup;
 mod metadata;
+mod migrate;
 mod orders;
 mod own_checks;
 mod placements;
@@ -55,9 +57,7 @@ mod tests;
 use std::sync::Arc;
 
 pub use codec::{
-    AUTH_LEVEL, DEPLOYS_LEVEL, FEATURE_LEVEL, FEATURE_LEVEL_MIN, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6,
-    LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10, decode_foreign, decode_outcome, decode_proposal, encode_foreign,
-    encode_outcome, encode_proposal,
+    FEATURE_LEVEL, FEATURE_LEVEL_MIN, decode_foreign, encode_foreign, encode_outcome, encode_proposal,
 };
 pub use conflict::{Conflict, EXTERNAL_ATTRIBUTE};
 use cow_map::CowMap;
@@ -69,13 +69,15 @@ use hash::SpecHash;
 pub use lookup::fold_name;
 use lookup::{ForeignIndex, Index};
 pub use metadata::Metadata;
+use migrate::Rule;
+pub use migrate::{decode_outcome, decode_proposal};
 use retired::Retired;
 use revisions::ServiceRevisions;
 pub use roster::{PARTICIPANTS_MAX, Participant, Roster};
 use sessions::{Done, Sessions};
 pub use settings::{SETTINGS_BYTES_MAX, Settings, SettingsChange, SettingsTable};
 pub use snapshot::{Chunks, RestoreError, Restoring};
-use tables::Tables;
+use tables::{Table, Tables};
 pub use tokens::{
     ANONYMOUS, REVOKED_MAX, ROOT, TOKEN_NAME_BYTES_MAX, TOKENS_BYTES_MAX, Token, TokenHash, TokenTable,
     check_token_name,
@@ -153,10 +155,10 @@ impl Catalog {
             Some(refusal) => (Outcome::Refused(refusal), Vec::new(), None),
             None => self.execute(entry_term, command, spec, cause),
         };
-        if self.feature_level >= LEVEL_8 {
+        if self.follows(Rule::Lineage) {
             self.lineage.count(entry_term, command, cause);
         }
-        if self.feature_level >= HEALTH_LEVEL {
+        if self.follows(Rule::ServiceRevisions) {
             events.iter().for_each(|event| self.update_service_revision(event));
         }
         if let Some((origin, digest)) = ticket.filter(|_| outcome.is_final()) {
@@ -182,30 +184,18 @@ impl Catalog {
     /// revisions.
     pub fn skip_to(&mut self, revision: u64) {
         self.revision = self.revision.max(revision);
-        if self.feature_level >= DEPLOYS_LEVEL {
-            self.settings.skip_to(revision);
-        }
-        if self.feature_level >= HEALTH_LEVEL {
-            self.revisions.skip_to(revision);
-        }
-        if self.feature_level >= LEVEL_4 {
-            self.tables.skip_to(revision, self.feature_level);
+        self.settings.skip_to(revision);
+        self.revisions.skip_to(revision);
+        for table in Table::ALL {
+            if table != Table::Orders || self.follows(Rule::Slots) {
+                self.tables.get_mut(table).skip_to(revision);
+            }
         }
     }
 
     /// Returns the feature level that every member is known to support.
     pub fn feature_level(&self) -> u32 {
         self.feature_level
-    }
-
-    /// Raises the feature level to at least `level`, and converts the state that the new levels store differently.
-    pub fn raise_level(&mut self, level: u32, cause: &Provenance) -> Vec<Event> {
-        if self.feature_level < HEALTH_LEVEL && level >= HEALTH_LEVEL {
-            self.start_service_revisions();
-        }
-        let reaches_9 = self.feature_level < LEVEL_9 && level >= LEVEL_9;
-        self.feature_level = self.feature_level.max(level);
-        if reaches_9 { self.convert_host_drains(cause) } else { Vec::new() }
     }
 
     /// Returns the participants in deploy barriers.
@@ -325,7 +315,7 @@ impl Catalog {
             self.records_hash,
             self.sessions.hash(),
             self.retired.hash(),
-            // These are 0 at feature level 0, so nodes of all versions compute the same hash.
+            // These are 0 while they are empty, so the hash in a snapshot from before them still matches.
             self.expired.hash(),
             self.roster.hash(),
             self.settings.hash(),
@@ -342,14 +332,6 @@ impl Catalog {
     pub fn members(&self, service: &ServiceName) -> impl Iterator<Item = &Arc<Record>> {
         let ids = self.services.get(service).into_iter().flat_map(|members| members.ids.keys());
         ids.map(|id| self.get(id).expect("every id in `services` is in `records`"))
-    }
-
-    /// Gives every name the catalog's revision, which it has had below feature level 3.
-    fn start_service_revisions(&mut self) {
-        for service in self.services.keys() {
-            self.revisions.set(&fold_name(service.as_str()), self.revision);
-        }
-        self.revisions.set_absent(self.revision);
     }
 
     fn update_service_revision(&mut self, event: &Event) {

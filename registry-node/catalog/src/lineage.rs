@@ -18,9 +18,10 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::types::lineage::LineageCommand;
 use crate::{
-    Catalog, Command, LEVEL_8, Outcome, Provenance,
+    Catalog, Command, Outcome, Provenance,
     hash::{chain, command_digest, item_hash, tag},
     keys::KeyBatch,
+    migrate::Rule,
 };
 
 /// The number of leaderships that a catalog remembers. An older position gets a reset.
@@ -235,7 +236,7 @@ impl Catalog {
         command: &LineageCommand,
     ) -> (Outcome, Option<KeyBatch>) {
         let (changed, batch) = match command {
-            _ if self.feature_level < LEVEL_8 => (false, None),
+            _ if !self.follows(Rule::Lineage) => (false, None),
             LineageCommand::Begin { random } => {
                 self.lineage.begin(term, 1, *random);
                 (true, None)

@@ -5,7 +5,7 @@ use std::{borrow::Cow, sync::Arc};
 
 use compact_str::CompactString;
 
-use super::{Catalog, HEALTH_LEVEL, InstanceId, Protocol, Record, ServiceName, Spec, cow_map::CowMap};
+use super::{Catalog, InstanceId, Protocol, Record, ServiceName, Spec, cow_map::CowMap};
 
 /// Returns `name` in ASCII lower case, the form in which lookups compare service names.
 pub fn fold_name(name: &str) -> Cow<'_, str> {
@@ -94,12 +94,9 @@ impl Catalog {
     /// exceeds the catalog's revision, and is equal on nodes that have applied the same entries. It is 0 in a new catalog.
     ///
     /// It can also rise without such a change. All names without instances share one revision, that of the last removal
-    /// of any service's last instance. Below feature level 3, every name has the catalog's revision.
+    /// of any service's last instance.
     pub fn service_revision(&self, name: &str) -> u64 {
-        match self.feature_level >= HEALTH_LEVEL {
-            true => self.revisions.get(&fold_name(name)),
-            false => self.revision,
-        }
+        self.revisions.get(&fold_name(name))
     }
 
     /// Iterates in id order over the instances of `protocol` that have this client id.

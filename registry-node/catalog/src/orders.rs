@@ -12,14 +12,14 @@ use flux_records::{FOLLOWER_KEY, GENERATION_KEY};
 
 use self::slot::{Order, OrderRow, Setting, Slot};
 use crate::{
-    Catalog, Event, LEVEL_10, Outcome, Provenance, Record, ServiceName, Spec, Status,
+    Catalog, Event, Outcome, Provenance, Record, Rule, ServiceName, Spec, Status,
     execute::{caused_by, refused},
     tables::{RowWrite, Table},
 };
 
 impl Catalog {
     pub(crate) fn slot_of(&self, spec: &Spec) -> Option<Slot> {
-        Slot::of(spec).filter(|_| self.feature_level >= LEVEL_10)
+        Slot::of(spec).filter(|_| self.follows(Rule::Slots))
     }
 
     /// Returns whether the instance is a supervised copy whose orders the catalog stores.

@@ -1,4 +1,4 @@
-//! The revision of the last change of each service, from feature level 3. It cannot be derived from the records, because
+//! The revision of the last change of each service. It cannot be derived from the records, because
 //! a removal leaves none, so it is replicated state: hashed, and stored in snapshots.
 
 use compact_str::CompactString;

@@ -9,7 +9,7 @@ use flux_input::command;
 use flux_records::calls::{CallSettings, CallsChange, RESPONSE_TIMEOUT_MS_MAX, TCP_PORTS_MAX};
 
 use super::{
-    Catalog, LEVEL_4, LEVEL_6, Refusal, Status,
+    Catalog, Refusal, Rule, Status,
     hash::{chain, item_hash, tag},
     types::{Invalid, ServiceName, Traffic, check_name},
 };
@@ -34,27 +34,27 @@ pub struct Settings {
     pub min_ready: u32,
     /// Empty if traffic is not split.
     pub traffic: Traffic,
-    /// The least duration of a drain. Needs feature level 4, like the field below.
+    /// The least duration of a drain.
     pub min_drain_ms: u32,
     /// Earlier values of `traffic`, newest first. While no version with a share is healthy, balancers follow the first
     /// of them that gives a share to a healthy version.
     pub previous_traffic: Vec<Traffic>,
-    /// Whether internal listeners serve the service. Needs feature level 6, like the field below.
+    /// Whether internal listeners serve the service.
     pub internal: bool,
     /// The most requests of one balancer at one instance, or 0.
     pub max_requests: u32,
-    /// The settings of internal calls. Needs feature level 8.
+    /// The settings of internal calls.
     pub calls: CallSettings,
 }
 
 impl Settings {
-    /// Returns whether a field of feature level 6 is set.
-    pub(crate) fn needs_level_6(&self) -> bool {
+    /// Returns whether a field that version 7 of the encoding adds is set.
+    pub(crate) fn has_v7_fields(&self) -> bool {
         self.internal || self.max_requests > 0
     }
 
-    /// Returns whether a field of feature level 4 is set.
-    pub(crate) fn needs_level_4(&self) -> bool {
+    /// Returns whether a field that version 5 of the encoding adds is set.
+    pub(crate) fn has_v5_fields(&self) -> bool {
         self.min_drain_ms > 0 || !self.previous_traffic.is_empty()
     }
 
@@ -109,21 +109,21 @@ pub struct SettingsChange {
     pub min_ready: Option<u32>,
     /// The new shares. An empty map ends the split.
     pub traffic: Option<Traffic>,
-    /// The new least duration of a drain. Needs feature level 4, like the field below.
+    /// The new least duration of a drain.
     pub min_drain_ms: Option<u32>,
     /// The previous shares from a backup. Without them, a change of `traffic` updates the previous shares.
     pub previous_traffic: Option<Vec<Traffic>>,
-    /// Whether the service is internal. Needs feature level 6, like the field below.
+    /// Whether the service is internal.
     pub internal: Option<bool>,
     /// The new request limit.
     pub max_requests: Option<u32>,
-    /// The new settings of internal calls. Needs feature level 8.
+    /// The new settings of internal calls.
     pub calls: CallsChange,
 }
 
 impl SettingsChange {
-    /// Returns whether a field of feature level 6 is set.
-    pub fn needs_level_6(&self) -> bool {
+    /// Returns whether a field that version 7 of the encoding adds is set.
+    pub(crate) fn has_v7_fields(&self) -> bool {
         self.internal.is_some() || self.max_requests.is_some()
     }
 
@@ -135,8 +135,8 @@ impl SettingsChange {
         *self == own && own != SettingsChange::default()
     }
 
-    /// Returns whether a field of feature level 4 is set.
-    pub fn needs_level_4(&self) -> bool {
+    /// Returns whether a field that version 5 of the encoding adds is set.
+    pub(crate) fn has_v5_fields(&self) -> bool {
         self.min_drain_ms.is_some() || self.previous_traffic.is_some()
     }
 
@@ -197,7 +197,10 @@ impl Catalog {
         }
         let old = self.settings.get(service).cloned().unwrap_or_default();
         let mut new = old.with(change);
-        if self.feature_level >= LEVEL_4 && change.previous_traffic.is_none() && new.traffic != old.traffic {
+        if self.follows(Rule::PreviousShares)
+            && change.previous_traffic.is_none()
+            && new.traffic != old.traffic
+        {
             let up = self.members(service).filter(|record| record.spec.effective_status() == Status::Up);
             let versions: BTreeSet<&str> = up.map(|record| record.spec.version.as_str()).collect();
             new.previous_traffic = old.previous_after(&new.traffic, |version| versions.contains(version));
@@ -324,16 +327,18 @@ fn bytes(service: &ServiceName, settings: &Settings) -> usize {
     names.map(|name| name.len() + 16).sum::<usize>() + settings.calls.tcp_tag.len()
 }
 
+/// Each group of fields counts only if it is set, as in the hashes that nodes have stored. The 6 tells the second group from
+/// the first.
 fn settings_hash(service: &ServiceName, settings: &Settings) -> u64 {
     let Settings { min_ready, traffic, min_drain_ms, previous_traffic, internal, max_requests, calls } =
         settings;
     let hash = item_hash(tag::SETTINGS, &(service.as_str(), min_ready, traffic));
-    let hash = match settings.needs_level_4() {
+    let hash = match settings.has_v5_fields() {
         true => chain(&[hash, item_hash(tag::SETTINGS, &(min_drain_ms, previous_traffic))]),
         false => hash,
     };
-    let hash = match settings.needs_level_6() {
-        true => chain(&[hash, item_hash(tag::SETTINGS, &(max_requests, internal, LEVEL_6))]),
+    let hash = match settings.has_v7_fields() {
+        true => chain(&[hash, item_hash(tag::SETTINGS, &(max_requests, internal, 6_u32))]),
         false => hash,
     };
     if calls.is_default() { hash } else { chain(&[hash, item_hash(tag::SETTINGS, calls)]) }

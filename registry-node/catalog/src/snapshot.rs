@@ -13,7 +13,7 @@ use registry_envelope::{self as envelope, Kind};
 pub use self::encode::Chunks;
 use self::items::{HeaderV1, ItemV1};
 use super::{
-    Catalog, codec, hash,
+    Catalog, codec,
     lineage::Lineage,
     roster::Participant,
     sessions::Done,
@@ -23,9 +23,7 @@ use super::{
     types::{Foreign, ServiceName},
 };
 
-/// The newest snapshot version. Version 2 adds removed nodes, and its hash covers the whole catalog. The hash of version
-/// 1 covers only the revision and records. Versions 3 to 12 add the items of feature levels 1 to 10.
-/// A catalog is written with the lowest version from 2 that has all of its items.
+/// The format version of snapshots. The last release must be able to read it.
 const VERSION: u16 = 12;
 
 /// An error in restoring a catalog from snapshot chunks.
@@ -236,17 +234,13 @@ impl HeaderV1 {
         }
     }
 
-    /// Returns `catalog` if its counts and hash match this header. In version 1 the hash covers only the revision and
-    /// records.
+    /// Returns `catalog` if its counts and hash match this header.
     fn confirm(self, version: u16, catalog: Catalog) -> Result<Catalog, RestoreError> {
         let found = HeaderV1::of(&catalog);
         check_count("records", self.records, found.records)?;
         check_count("clients", self.sessions, found.sessions)?;
         check_count("outcomes", self.outcomes, found.outcomes)?;
-        let found = match version {
-            1 => hash::mix(hash::mix(catalog.revision).wrapping_add(catalog.records_hash)),
-            _ => found.hash,
-        };
+        let found = catalog.hash_in_snapshot(version);
         if found != self.hash {
             return Err(RestoreError::Hash { said: self.hash, found });
         }

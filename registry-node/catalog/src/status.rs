@@ -12,8 +12,7 @@ use flux_records::{
 };
 
 use crate::{
-    Catalog, DEPLOYS_LEVEL, Event, InstanceId, LEVEL_9, LEVEL_10, Outcome, Provenance, Record, Refusal, Spec,
-    Status,
+    Catalog, Event, InstanceId, Outcome, Provenance, Record, Refusal, Rule, Spec, Status,
     execute::{caused_by, refused},
     tables::Table,
 };
@@ -52,19 +51,19 @@ impl Catalog {
 
     /// For a retiring instance, returns a revision since which it has not been up.
     pub fn retiring_since(&self, spec: &Spec) -> Option<u64> {
-        if self.feature_level < LEVEL_10 || spec.status == Status::Up {
+        if !self.follows(Rule::Retirement) || spec.status == Status::Up {
             return None;
         }
         spec.metadata.get(RETIRING_KEY)?.parse().ok()
     }
 
     pub(crate) fn has_retiring_key(&self, spec: &Spec) -> bool {
-        self.feature_level >= LEVEL_10 && spec.metadata.get(RETIRING_KEY).is_some()
+        self.follows(Rule::Retirement) && spec.metadata.get(RETIRING_KEY).is_some()
     }
 
     /// Gives `spec` the status that results from the order `ordered`.
     pub(crate) fn derive_status(&self, spec: &mut Spec, ordered: Status) {
-        if self.feature_level >= LEVEL_9 {
+        if self.follows(Rule::HostDrains) {
             let is_retiring = self.is_retiring(spec);
             spec.derive_status(ordered, is_retiring, &Vec::from_iter(self.host_drains()));
         } else {
@@ -73,7 +72,7 @@ impl Catalog {
     }
 
     pub(crate) fn stays_in_maintenance(&self, record: &Record) -> bool {
-        self.ordered_status(&record.spec) == Status::Maintenance && self.feature_level >= DEPLOYS_LEVEL
+        self.ordered_status(&record.spec) == Status::Maintenance && self.follows(Rule::LastingMaintenance)
     }
 
     /// Returns the last record of an expired instance, if an order would keep the instance out of rotation on its return.

@@ -16,7 +16,7 @@ pub use crate::types::rows::{
     KEY_BYTES_MAX, KEY_SEPARATOR, Limits, RowChange, RowWrite, Table, WRITE_BYTES_MAX, WRITES_MAX, Written,
     validate,
 };
-use crate::{Catalog, LEVEL_5, LEVEL_10, Refusal};
+use crate::{Catalog, Refusal};
 
 /// The rows of all tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,15 +33,6 @@ impl Tables {
         &mut self.0[table as usize]
     }
 
-    pub(crate) fn skip_to(&mut self, revision: u64, level: u32) {
-        let known = Table::ALL.into_iter().filter(|table| match table {
-            Table::Placements => level >= LEVEL_5,
-            Table::Orders => level >= LEVEL_10,
-            _ => true,
-        });
-        known.for_each(|table| self.get_mut(table).skip_to(revision));
-    }
-
     /// Returns this part of the catalog hash, which is 0 until the first write.
     pub(crate) fn hash(&self) -> u64 {
         self.0.iter().map(Rows::hash).fold(0, u64::wrapping_add)
@@ -49,13 +40,11 @@ impl Tables {
 }
 
 impl Catalog {
-    /// Records where the data of a catalog that is being recovered comes from. It does nothing below feature level 4.
+    /// Records where the data of a catalog that is being recovered comes from.
     pub fn set_source(&mut self, source: &flux_records::history::DataSource) {
-        if self.feature_level >= crate::LEVEL_4 {
-            let write = RowWrite::put(flux_records::history::DataSource::KEY, source.encode());
-            // A full table must not prevent a recovery.
-            let _ = self.write_rows(Table::Hosts, &[write]);
-        }
+        let write = RowWrite::put(flux_records::history::DataSource::KEY, source.encode());
+        // A full table must not prevent a recovery.
+        let _ = self.write_rows(Table::Hosts, &[write]);
     }
 
     /// Returns the rows of a table.

@@ -1,13 +1,13 @@
+mod access;
+mod balancers_and_hosts;
 mod calls;
-mod level_1;
-mod level_10;
-mod level_2;
-mod level_3;
-mod level_4;
-mod level_5;
-mod level_6;
-mod level_7;
-mod level_9;
+mod checks;
+mod foreign;
+mod internal;
+mod key_store;
+mod placements;
+mod settings;
+mod slots;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -278,6 +278,30 @@ fn hex(bytes: &[u8]) -> String {
     digits.as_bytes().chunks(96).map(|line| String::from_utf8_lossy(line).into_owned() + "\n").collect()
 }
 
+/// Checks that the values in `stored`, which a release has encoded, mean the same as those in `written`. Both are in the
+/// form of [`hex`]. The stored snapshot must also restore, which compares the catalog hashes of the two releases.
+fn assert_same_as_stored(stored: &str, written: &[String]) {
+    let stored = Vec::from_iter(stored.split("\n\n").map(unhex));
+    assert_eq!(stored.len(), written.len());
+    let mut chunks = Vec::new();
+    for (old, new) in stored.iter().zip(written.iter().map(|text| unhex(text))) {
+        let has_kind = |kind| envelope::open(old, kind).is_ok();
+        if has_kind(Kind::COMMAND) {
+            assert_eq!(decode_proposal(old).expect("a proposal"), decode_proposal(&new).expect("a proposal"));
+        } else if has_kind(Kind::OUTCOME) {
+            assert_eq!(decode_outcome(old).expect("an outcome"), decode_outcome(&new).expect("an outcome"));
+        } else if has_kind(Kind::RECORDS) || has_kind(Kind::FOREIGN) {
+            assert_eq!(old[envelope::HEADER_BYTES..], new[envelope::HEADER_BYTES..]);
+            chunks.extend(has_kind(Kind::RECORDS).then_some(old));
+        } else {
+            assert_eq!(*old, new);
+        }
+    }
+    if !chunks.is_empty() {
+        Catalog::from_chunks(chunks).expect("the stored snapshot is read");
+    }
+}
+
 fn sample() -> Proposal {
     let mut spec = spec("web", "a");
     spec.tags = vec!["t".to_owned()];
@@ -292,7 +316,7 @@ fn sample() -> Proposal {
 }
 
 #[test]
-fn bytes_of_version_1_are_frozen() {
+fn stored_bytes_of_version_1_are_read() {
     let others = ["deregister a 1", "status a maintenance 2", "expire 7 a@1 b@2"];
     let level = Proposal { command: Command::SetFeatureLevel { level: 2 }, ..parse(others[0]) };
     let mut catalog = Catalog::default();
@@ -312,24 +336,18 @@ fn bytes_of_version_1_are_frozen() {
     catalog.apply(7, &sample());
     catalog.apply(7, &Proposal { origin: None, ..parse("register web/b") });
 
-    let mut frozen = hex(&encode_proposal(&sample()));
-    for proposal in others.map(parse).iter().chain([&level]) {
-        frozen += "\n";
-        frozen += &hex(&encode_proposal(proposal));
-    }
-    for outcome in &outcomes {
-        frozen += "\n";
-        frozen += &hex(&encode_outcome(outcome));
-    }
+    let mut frozen = vec![hex(&encode_proposal(&sample()))];
+    frozen.extend(others.map(parse).iter().chain([&level]).map(|proposal| hex(&encode_proposal(proposal))));
+    frozen.extend(outcomes.iter().map(|outcome| hex(&encode_outcome(outcome))));
     let golden = include_str!("golden_v1.txt");
     let (messages, chunk) = golden.rsplit_once("\n\n").expect("the snapshot comes last");
-    assert_eq!(frozen.trim_end(), messages);
-    // Version 1 chunks are no longer written, but must remain readable.
+    assert_same_as_stored(messages, &frozen);
+
     assert_eq!(Catalog::from_chunks([unhex(chunk)]).expect("version 1 is read"), catalog);
 
     catalog.retire_node(4);
     let chunks: Vec<String> = catalog.to_chunks().iter().map(|chunk| hex(chunk)).collect();
-    expect_test::expect_file!["golden_v2.txt"].assert_eq(&chunks.join("\n"));
+    assert_same_as_stored(include_str!("golden_v2.txt"), &chunks);
 }
 
 fn unhex(text: &str) -> Vec<u8> {
@@ -650,7 +668,7 @@ proptest! {
         let mut damaged = payload;
         let at = flip.index(damaged.len());
         damaged[at] ^= 1 << bit;
-        let _ = decode_proposal(&envelope::seal_bytes(Kind::COMMAND, 1, &damaged));
+        let _ = decode_proposal(&envelope::seal_bytes(Kind::COMMAND, 11, &damaged));
     }
 
     #[test]

@@ -7,6 +7,7 @@
 //! what `hosts` sees of the instances and `followers`, and from what `judge` concludes about the balancers' counts. `running`
 //! has those of a running deploy, and `upkeep` the others. `assignment` turns the rows into the orders for one supervisor.
 //! `lost` has the rules for lost balancers and expired instances, and `health` those for the supervisors' health checks.
+//! `migrate` reads the rows that earlier releases have stored.
 
 mod assignment;
 mod fleet;
@@ -16,6 +17,7 @@ mod hosts;
 mod judge;
 mod leader;
 mod lost;
+mod migrate;
 mod placements;
 mod queue;
 mod record;

@@ -216,7 +216,6 @@ pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'sta
         extras.tables.push(named);
     }
     let mut records = backup.records().into_iter();
-    extras.instances_level = backup::instances_level(records.as_slice());
     let (encoder, first) = Encoder::begin_with(&head, &extras);
     // A gRPC client accepts messages of 4 MiB by default.
     let first: Vec<Bytes> = first.chunks(PAYLOAD_BYTES_MAX).map(Bytes::copy_from_slice).collect();

@@ -73,10 +73,10 @@ impl<'a> From<&'a Command> for CommandV1<'a> {
                     calls: Cow::Borrowed(&change.calls),
                 }
             }
-            Command::SetSettings { service, change } if change.needs_level_6() => {
+            Command::SetSettings { service, change } if change.has_v7_fields() => {
                 CommandV1::SetSettingsV7 { service: service.as_str().into(), change: change.into() }
             }
-            Command::SetSettings { service, change } if change.needs_level_4() => CommandV1::SetSettingsV5 {
+            Command::SetSettings { service, change } if change.has_v5_fields() => CommandV1::SetSettingsV5 {
                 service: service.as_str().into(),
                 min_ready: change.min_ready,
                 traffic: change.traffic.as_ref().map(Cow::Borrowed),
@@ -369,10 +369,10 @@ impl<'a> From<&'a Outcome> for OutcomeV1<'a> {
             Outcome::SettingsSet { settings, revision } if !settings.calls.is_default() => {
                 OutcomeV1::SettingsSetV9 { settings: settings.into(), revision: *revision }
             }
-            Outcome::SettingsSet { settings, revision } if settings.needs_level_6() => {
+            Outcome::SettingsSet { settings, revision } if settings.has_v7_fields() => {
                 OutcomeV1::SettingsSetV7 { settings: settings.into(), revision: *revision }
             }
-            Outcome::SettingsSet { settings, revision } if settings.needs_level_4() => {
+            Outcome::SettingsSet { settings, revision } if settings.has_v5_fields() => {
                 OutcomeV1::SettingsSetV5 { settings: settings.into(), revision: *revision }
             }
             Outcome::SettingsSet { settings, revision } => OutcomeV1::SettingsSet {

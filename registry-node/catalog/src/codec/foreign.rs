@@ -7,14 +7,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Check, CheckKind, Foreign, Health, Metadata, Protocol};
 
-/// The newest version of a foreign part in an envelope of its own. Its payload is a [`ForeignV4`]. Version 2 adds the
-/// kinds of check of feature level 4.
+/// The newest version of a foreign part in an envelope of its own. Its payload is a [`ForeignV4`]. Version 2 adds
+/// gRPC checks, and HTTP checks that disable redirects.
 const SEALED_VERSION: u16 = 2;
 
 /// Encodes a foreign part by itself, for a backup.
 pub fn encode_foreign(foreign: &Foreign) -> Vec<u8> {
-    let version = if foreign.level_4_feature().is_some() { 2 } else { 1 };
-    envelope::seal(Kind::FOREIGN, version, &ForeignV4::from(foreign))
+    envelope::seal(Kind::FOREIGN, SEALED_VERSION, &ForeignV4::from(foreign))
 }
 
 /// Decodes the output of [`encode_foreign`]. The result is not validated.

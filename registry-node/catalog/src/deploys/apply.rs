@@ -3,15 +3,14 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use flux_records::{Pause, PauseOwner};
+use flux_records::{DEPLOYS_JSON, Pause, PauseOwner};
 
 use super::{
     format::{UnreadableRow, decode},
     versions::Versions,
 };
 use crate::{
-    Catalog, Event, LEVEL_4, LEVEL_8, Outcome, Provenance, Record, Refusal, ServiceName, SettingsChange,
-    Status,
+    Catalog, Event, Outcome, Provenance, Record, Refusal, Rule, ServiceName, SettingsChange, Status,
     tables::{KEY_SEPARATOR, RowChange, RowWrite, Table},
 };
 
@@ -25,7 +24,11 @@ impl Catalog {
 
     fn try_versions(&self, service: &ServiceName) -> Option<Versions> {
         let row = self.table(Table::Deploys).get(service.as_str());
-        row.map_or(Some(Versions::default()), |row| decode(&row.value, self.feature_level))
+        row.map_or(Some(Versions::default()), |row| self.decode_versions(&row.value))
+    }
+
+    fn decode_versions(&self, row: &[u8]) -> Option<Versions> {
+        decode(row).filter(|_| self.follows(Rule::JsonDeployRows) || !row.starts_with(&[DEPLOYS_JSON]))
     }
 
     /// Fails if the row of `service` cannot be decoded.
@@ -67,7 +70,7 @@ impl Catalog {
                 .and_then(|shares| shares.get(record.spec.version.as_str()))
                 .is_some_and(|share| *share > 0)
         };
-        let applies = self.feature_level >= LEVEL_4
+        let applies = self.follows(Rule::BudgetByShares)
             && traffic.is_some_and(|shares| !shares.is_empty())
             && self
                 .members(service)
@@ -94,10 +97,11 @@ impl Catalog {
             // The key of a deploy has a tab, so it is not a name.
             let Ok(service) = ServiceName::new(&*write.key) else { continue };
             let (before, after) = match &write.change {
-                RowChange::Put(value) => match decode(value, self.feature_level) {
+                RowChange::Put(value) => match self.decode_versions(value) {
                     Some(after) => (self.versions(&service), after),
-                    // Nodes of earlier levels store such a row, and all nodes must agree.
-                    None if self.feature_level < LEVEL_8 => (self.versions(&service), Versions::default()),
+                    None if !self.follows(Rule::CheckedDeployRows) => {
+                        (self.versions(&service), Versions::default())
+                    }
                     None => return (Outcome::Refused(Refusal::Forbidden), Vec::new()),
                 },
                 RowChange::Delete => (self.versions(&service), Versions::default()),

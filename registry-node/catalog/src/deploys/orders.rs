@@ -1,7 +1,7 @@
 //! What the leader has told a service's hosts, beyond the versions. It is replicated, so that the next leader goes on
-//! from there. It needs feature level 5.
+//! from there.
 
-use flux_records::{ReleaseId, follow::Task, level_5::is_default};
+use flux_records::{ReleaseId, follow::Task, json_only::is_default};
 use serde::{Deserialize, Serialize};
 
 /// Part of a service's row.
@@ -28,14 +28,14 @@ pub struct ServiceOrders {
     pub standby: Option<Standby>,
     /// The version that may start without `--before-deploy`, because that has run or the version was deployed.
     pub prepared: Option<String>,
-    /// The release that goes with the recorded version. Needs feature level 8, like the field below.
+    /// The release that goes with the recorded version.
     #[serde(skip_serializing_if = "is_default")]
     pub recorded: ReleaseId,
     /// The last task whose `--before-deploy` a user has asked to stop, or 0.
     #[serde(skip_serializing_if = "is_default")]
     pub aborted_task: u64,
     /// Whether a host is between two copies, so that the balancers must hold the requests that find no instance. Applying
-    /// the row changes the table of pauses. Needs feature level 10.
+    /// the row changes the table of pauses.
     #[serde(skip_serializing_if = "is_default")]
     pub has_gap: bool,
 }
@@ -46,7 +46,7 @@ pub enum StartStep {
     /// No step has begun.
     #[default]
     None,
-    /// All hosts pull the image, to learn whether its tag has moved. Needs feature level 8.
+    /// All hosts pull the image, to learn whether its tag has moved.
     Load,
     /// One host runs `--before-deploy`.
     BeforeDeploy,

@@ -1,6 +1,6 @@
 //! The row that the table `deploys` has under a service's name.
 
-use flux_records::level_5;
+use flux_records::json_only;
 use serde::{Deserialize, Serialize};
 
 use super::orders::ServiceOrders;
@@ -48,10 +48,10 @@ pub struct Routing {
     /// Whether a cookie keeps browsers on their version.
     pub pin: bool,
     /// Whether the new version may answer with other statuses than the old one.
-    #[serde(default, with = "level_5")]
+    #[serde(default, deserialize_with = "json_only::deserialize")]
     pub allow_status_change: bool,
     /// Whether the old version stops before the new one starts.
-    #[serde(default, with = "level_5")]
+    #[serde(default, deserialize_with = "json_only::deserialize")]
     pub stop_first: bool,
 }
 
@@ -71,7 +71,7 @@ pub struct Versions {
     /// The losing versions of ended deploys that still have instances, each with that deploy's outcome.
     pub losers: Vec<(String, DeployOutcome)>,
     /// What else the hosts are told.
-    #[serde(default, rename = "control", with = "level_5")]
+    #[serde(default, rename = "control", deserialize_with = "json_only::deserialize")]
     pub orders: ServiceOrders,
 }
 

@@ -84,7 +84,6 @@ mod tests {
             ("deploy:shop-*", "deploy:shop-*"),
         ] {
             assert_eq!(grants(text).to_strings(), [shown]);
-            assert!(grants(text).needs_level_4());
         }
         for text in
             ["route:", "route:shop*", "route:a.com/x", "route:a.com:80", "route:*.", "certificates:web"]

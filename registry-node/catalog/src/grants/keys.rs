@@ -42,11 +42,6 @@ impl Grants {
         parts
     }
 
-    /// Returns whether a token with these grants can be stored only from feature level 7.
-    pub fn needs_level_7(&self) -> bool {
-        self.iter().any(|grant| grant.role.is_for_keys())
-    }
-
     fn key_prefixes(&self, role: Role) -> impl Iterator<Item = &str> {
         self.iter().filter_map(move |grant| match &grant.scope {
             Scope::Keys(prefix) if grant.role.includes(role) => Some(prefix.as_str()),

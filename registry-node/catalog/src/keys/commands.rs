@@ -9,7 +9,7 @@ use super::{
     limits::size,
     state::{Keys, Waiter},
 };
-use crate::{Catalog, Event, Health, LEVEL_7, Outcome, Refusal};
+use crate::{Catalog, Event, Health, Outcome, Refusal};
 
 impl Catalog {
     /// Returns the key store.
@@ -25,9 +25,6 @@ impl Catalog {
 
     /// Like [`Catalog::recover_keys`], with a wait of at least `wait_ms`.
     pub(crate) fn recover_keys_waiting(&mut self, now_us: u64, wait_ms: u32) -> Option<KeyBatch> {
-        if self.feature_level < LEVEL_7 {
-            return None;
-        }
         let ids: Vec<SessionId> = self.keys.sessions().map(|session| session.id.clone()).collect();
         let mut change = Change::new(&mut self.keys);
         change.skip_past(now_us);

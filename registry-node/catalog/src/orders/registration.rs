@@ -10,7 +10,7 @@ use flux_records::{
 };
 
 use super::slot::{Order, Setting, Slot};
-use crate::{Catalog, LEVEL_10, Record, Spec, Status};
+use crate::{Catalog, Record, Rule, Spec, Status};
 
 /// The spec to store, and the slot's other records that change with it.
 type Placed = (Spec, Vec<Arc<Record>>);
@@ -18,7 +18,7 @@ type Placed = (Spec, Vec<Arc<Record>>);
 impl Catalog {
     /// Applies a registration to its slot, if it has one. `earlier` is the id's current or expired record.
     pub(crate) fn register_in_slot(&mut self, spec: &Spec, earlier: Option<&Arc<Record>>) -> Option<Placed> {
-        if self.feature_level < LEVEL_10 {
+        if !self.follows(Rule::Slots) {
             return None;
         }
         match spec.metadata.get(CLAIM_KEY) {

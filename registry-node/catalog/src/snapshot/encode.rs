@@ -5,15 +5,10 @@ use std::{borrow::Cow, iter::once, mem};
 use registry_envelope::{self as envelope, Kind};
 
 use super::{
-    LENGTH_BYTES,
+    LENGTH_BYTES, VERSION,
     items::{HeaderV1, ItemV1},
 };
-use crate::{
-    Catalog, Foreign, HEALTH_LEVEL, LEVEL_4, LEVEL_5, LEVEL_6, LEVEL_7, LEVEL_8, LEVEL_9, LEVEL_10,
-    Participant, Record,
-    codec::{self, RecordV1},
-    tables::Table,
-};
+use crate::{Catalog, Foreign, Participant, Record, Rule, codec::RecordV1, tables::Table};
 
 /// Maximum chunk size including the envelope, unless a single item is larger. sled keeps some hundred pages of 8 to 16
 /// chunks in memory whatever its cache size, so small chunks save memory. A page must also stay below 128 KiB, from
@@ -24,7 +19,6 @@ const PIECE_BYTES: usize = CHUNK_BYTES - 48;
 
 /// An iterator that encodes the chunks of a snapshot. See [`Catalog::chunks`].
 pub struct Chunks<'a> {
-    version: u16,
     items: Box<dyn Iterator<Item = ItemV1<'a>> + Send + 'a>,
     /// The length-prefixed items that have been encoded but not returned.
     payload: Vec<u8>,
@@ -34,7 +28,7 @@ impl Iterator for Chunks<'_> {
     type Item = Vec<u8>;
 
     fn next(&mut self) -> Option<Vec<u8>> {
-        let seal = |payload: &[u8]| envelope::seal_bytes(Kind::RECORDS, self.version, payload);
+        let seal = |payload: &[u8]| envelope::seal_bytes(Kind::RECORDS, VERSION, payload);
         let payload = &mut self.payload;
         for item in &mut self.items {
             let start = payload.len();
@@ -55,7 +49,7 @@ impl Catalog {
     /// by id, client sessions, removed nodes, expired records in maintenance, roster, settings, tokens, service
     /// revisions, tables, keys, lineage. Equal catalogs produce equal chunks.
     pub fn chunks(&self) -> Chunks<'_> {
-        Chunks { version: self.snapshot_version(), items: Box::new(self.items().fuse()), payload: Vec::new() }
+        Chunks { items: Box::new(self.items().fuse()), payload: Vec::new() }
     }
 
     /// Returns all of [`Catalog::chunks`].
@@ -63,50 +57,18 @@ impl Catalog {
         self.chunks().collect()
     }
 
-    /// Returns the lowest version from 2 that has all items that this catalog can have.
-    fn snapshot_version(&self) -> u16 {
-        // From level 3, the level decides, which saves a pass over the items. A recovered catalog has a lineage at any level.
-        if self.feature_level >= LEVEL_10 {
-            return 12;
-        }
-        if self.feature_level >= LEVEL_9 {
-            return 11;
-        }
-        if self.feature_level >= LEVEL_8 || self.lineage.parts().is_some() {
-            return 10;
-        }
-        if self.feature_level >= LEVEL_7 {
-            return 9;
-        }
-        if self.feature_level >= LEVEL_6 {
-            return 8;
-        }
-        if self.feature_level >= LEVEL_5 {
-            return 7;
-        }
-        if self.feature_level >= LEVEL_4 {
-            return 6;
-        }
-        if self.feature_level >= HEALTH_LEVEL {
-            return 5;
-        }
-        let mut outcomes = self.sessions.iter().flat_map(|(_, session)| &session.outcomes);
-        let least = if outcomes.any(|(_, done)| codec::outcome_version(&done.outcome) >= 3) { 4 } else { 2 };
-        self.items().map(|item| item.version()).fold(least, u16::max)
-    }
-
     fn items(&self) -> impl Iterator<Item = ItemV1<'_>> + Send {
         let (floor, retired) = self.retired.parts();
-        let has_level_1_items =
+        let has_deploy_items =
             self.expired.iter().next().is_some() || self.roster.version() > 0 || self.settings.revision() > 0;
         once(ItemV1::Header(HeaderV1::of(self)))
             .chain(self.records().flat_map(|record| record_items(record, ItemV1::Record)))
             .chain(self.session_items())
             .chain(floor.map(|(id, revision)| ItemV1::RetiredFloor { id, revision }))
             .chain(retired.map(|(id, revision)| ItemV1::Retired { id, revision }))
-            .chain(only_if(has_level_1_items, self.level_1_items()))
+            .chain(only_if(has_deploy_items, self.deploy_items()))
             .chain(only_if(self.tokens.version() > 0, self.token_items()))
-            .chain(only_if(self.feature_level >= HEALTH_LEVEL, self.revision_items()))
+            .chain(only_if(self.follows(Rule::ServiceRevisions), self.revision_items()))
             .chain(Table::ALL.into_iter().flat_map(|table| self.table_items(table)))
             .chain(self.keys.encode_items().flat_map(key_pieces))
             .chain(self.lineage.parts().map(|(past, proposals)| ItemV1::Lineage { past, proposals }))
@@ -141,7 +103,7 @@ impl Catalog {
         })
     }
 
-    fn level_1_items(&self) -> impl Iterator<Item = ItemV1<'_>> {
+    fn deploy_items(&self) -> impl Iterator<Item = ItemV1<'_>> {
         let expired = self.expired.iter().flat_map(|(revision, record)| {
             let revision = *revision;
             record_items(record, move |record| ItemV1::ExpiredInMaintenance { revision, record })
@@ -163,10 +125,10 @@ impl Catalog {
             if !settings.calls.is_default() {
                 return ItemV1::SettingsV9 { service: service.as_str(), settings: settings.into() };
             }
-            if settings.needs_level_6() {
+            if settings.has_v7_fields() {
                 return ItemV1::SettingsV7 { service: service.as_str(), settings: settings.into() };
             }
-            if settings.needs_level_4() {
+            if settings.has_v5_fields() {
                 return ItemV1::SettingsV5 { service: service.as_str(), settings: settings.into() };
             }
             let (service, traffic) = (service.as_str().into(), Cow::Borrowed(&settings.traffic));

@@ -133,27 +133,6 @@ pub enum ItemV1<'a> {
     },
 }
 
-impl ItemV1<'_> {
-    /// Returns the first snapshot version that has this kind of item.
-    pub fn version(&self) -> u16 {
-        match self {
-            Self::Header(_) | Self::Record(_) | Self::Session { .. } | Self::Outcome { .. } => 1,
-            Self::RetiredFloor { .. } | Self::Retired { .. } => 2,
-            Self::ExpiredInMaintenance { .. }
-            | Self::Versions { .. }
-            | Self::Participant { .. }
-            | Self::Settings { .. } => 3,
-            Self::Identity(_) | Self::Tokens { .. } | Self::Token(_) | Self::RevokedToken { .. } => 4,
-            Self::Foreign(_) | Self::AbsentRevision(_) | Self::ServiceRevision { .. } => 5,
-            Self::SettingsV5 { .. } | Self::Table { .. } | Self::Row { .. } | Self::DeletedRow { .. } => 6,
-            Self::SettingsV7 { .. } => 8,
-            Self::KeyPiece { .. } => 9,
-            Self::Lineage { .. } | Self::SettingsV9 { .. } => 10,
-            Self::Presence { .. } => 11,
-        }
-    }
-}
-
 #[derive(Serialize, Deserialize)]
 pub struct HeaderV1 {
     pub revision: u64,

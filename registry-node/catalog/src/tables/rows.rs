@@ -148,7 +148,7 @@ impl Rows {
         (self.revision, self.floor) = (revision, floor);
     }
 
-    pub(super) fn skip_to(&mut self, revision: u64) {
+    pub(crate) fn skip_to(&mut self, revision: u64) {
         self.revision = self.revision.max(revision);
     }
 

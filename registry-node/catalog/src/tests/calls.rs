@@ -1,9 +1,8 @@
 //! Tests of the settings of internal calls.
 
-use expect_test::expect_file;
 use flux_records::calls::{CallsChange, TCP_PORTS_MAX};
 
-use super::{level_3::restarted, *};
+use super::{foreign::restarted, *};
 
 fn set(service: &str, internal: Option<bool>, calls: CallsChange) -> Proposal {
     let change = SettingsChange { internal, calls, ..SettingsChange::default() };
@@ -35,7 +34,7 @@ fn bytes_are_frozen() {
     let restored = restarted(&catalog);
     assert_eq!(restored.settings(), catalog.settings());
     frozen.extend(restored.to_chunks().iter().map(|chunk| hex(chunk)));
-    expect_file!["../golden_calls.txt"].assert_eq(&frozen.join("\n"));
+    assert_same_as_stored(include_str!("../golden_calls.txt"), &frozen);
 }
 
 #[test]

@@ -56,7 +56,7 @@ pub enum Command {
         /// The new level; a lower one changes nothing.
         level: u32,
     },
-    /// Adds a participant to the roster, or replaces it. Needs feature level 1, like the commands below.
+    /// Adds a participant to the roster, or replaces it.
     Join {
         /// The participant's id.
         id: String,
@@ -65,7 +65,7 @@ pub enum Command {
         /// The only service that the participant sends requests to. `None` means any service.
         service: Option<ServiceName>,
     },
-    /// Like [`Command::Join`], for a balancer. Needs feature level 9, like the command below.
+    /// Like [`Command::Join`], for a balancer.
     JoinAt {
         /// The balancer's id.
         id: String,
@@ -107,10 +107,10 @@ pub enum Command {
         /// At least `min_ready` of them must be unchanged. `None` skips the check.
         ready: Option<Vec<u64>>,
     },
-    /// Like [`Command::Drain`], but marks the incarnation as retiring instead of giving an order. Needs feature level 10.
+    /// Like [`Command::Drain`], but marks the incarnation as retiring instead of giving an order.
     #[expect(missing_docs, reason = "`Drain` describes the fields")]
     Retire { term: u64, id: InstanceId, reg_rev: u64, ready: Option<Vec<u64>> },
-    /// Adds a token. Needs feature level 2, like the command below.
+    /// Adds a token.
     CreateToken {
         /// The token.
         token: Arc<Token>,
@@ -123,7 +123,7 @@ pub enum Command {
         name: String,
     },
     /// Changes the result of a check. The outcome is [`Outcome::StatusSet`], or [`Refusal::NotFound`] for an unknown
-    /// instance or check. Needs feature level 3. Below level 4, it changes nothing if the check already has this health.
+    /// instance or check. Below level 4, it changes nothing if the check already has this health.
     SetHealth {
         /// The term of the leader that judged the health.
         term: u64,
@@ -138,18 +138,18 @@ pub enum Command {
         /// The check's output. The catalog stores [`clip_output`](crate::clip_output) of it.
         output: CompactString,
     },
-    /// Changes rows of a table, all or none. Needs feature level 4.
+    /// Changes rows of a table, all or none.
     WriteRows {
         /// The table.
         table: Table,
         /// The changes, which have passed [`validate`](crate::tables::validate).
         writes: Vec<RowWrite>,
     },
-    /// Changes the routes of a service, all or none. Needs feature level 4.
+    /// Changes the routes of a service, all or none.
     SetRoutes(Arc<RoutesChange>),
-    /// Changes the key store. Needs feature level 7.
+    /// Changes the key store.
     Keys(Arc<KeyCommand>),
-    /// Changes the lineage. Needs feature level 8.
+    /// Changes the lineage.
     Lineage(LineageCommand),
 }
 

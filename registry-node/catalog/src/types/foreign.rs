@@ -41,7 +41,7 @@ pub enum Health {
     Critical,
 }
 
-/// The part of a [`Spec`] that only instances of another registry's API have. Needs feature level 3.
+/// The part of a [`Spec`] that only instances of another registry's API have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Foreign {
     /// The API through which the instance was registered.
@@ -116,7 +116,7 @@ pub enum CheckKind {
         /// The time limit of one probe.
         timeout_ms: u32,
     },
-    /// The leader calls `grpc.health.v1.Health/Check`. Needs feature level 4.
+    /// The leader calls `grpc.health.v1.Health/Check`.
     Grpc {
         /// The host and port.
         address: CompactString,
@@ -193,15 +193,6 @@ impl Record {
 }
 
 impl Foreign {
-    /// Returns a description of the first thing in this part that needs feature level 4.
-    pub fn level_4_feature(&self) -> Option<&'static str> {
-        self.checks.iter().find_map(|check| match check.kind {
-            CheckKind::Grpc { .. } => Some("gRPC checks"),
-            CheckKind::Http { disable_redirects: true, .. } => Some("HTTP checks that disable redirects"),
-            _ => None,
-        })
-    }
-
     pub(super) fn validate(&self) -> Result<(), Invalid> {
         check_name("node", &self.node)?;
         check_name("id", &self.client_id)?;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// A change to the [`Lineage`](crate::lineage::Lineage). Needs feature level 8. The encoding is frozen.
+/// A change to the [`Lineage`](crate::lineage::Lineage). The encoding is frozen.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LineageCommand {
     /// Starts a leadership.

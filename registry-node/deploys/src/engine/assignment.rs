@@ -15,7 +15,7 @@ use crate::barriers::State;
 /// Returns the assignment of `follower`.
 pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Assignment {
     let (versions, id) = (fleet.catalog.versions(fleet.service), &follower.report.id);
-    let (orders, follows) = (&versions.orders, !follower.has(|profile| profile.fixed));
+    let (orders, follows) = (&versions.orders, !follower.report.profile.fixed);
     let mut assignment = Assignment::default();
     assignment.revision = fleet.catalog.versions_revision(fleet.service);
     // Another tool's instances may have a version that followers cannot put into a command.
@@ -34,10 +34,8 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
     });
     // A host that has missed a deploy with `--stop-first` catches up before it takes part in the next.
     let trial = versions.running.as_ref().map(|running| running.new.as_str());
-    let catches_up = follows
-        && !orders.stops_old
-        && follower.report.profile.is_some()
-        && has_missed_stop(fleet, follower, &versions.current, trial);
+    let catches_up =
+        follows && !orders.stops_old && has_missed_stop(fleet, follower, &versions.current, trial);
     let deploy = deploy.filter(|deploy| !catches_up || deploy.outcome == Some(DeployOutcome::Promoted));
     let is_reached =
         orders.first.as_ref().is_none_or(|first| first == id) || Some(follower.turn()) <= orders.turn;
@@ -50,9 +48,6 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
             assignment.candidate = Some(running.new.clone());
         }
     }
-    if follower.report.profile.is_none() {
-        return assignment;
-    }
     let assigned = assigned.filter(|it| it.follower.as_ref().map_or(deploy.is_some(), |holder| holder == id));
     let assigned = assigned.filter(|assigned| !catches_up || assigned.deploy_id == 0);
     let is_held = || orders.paused && fleet.awaited_pause(now).is_none();
@@ -64,13 +59,13 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
             && (orders.has_gap || !fleet.has_gap())
             && (!fleet.needs_pause() || is_held()),
         standby: orders.standby().filter(is_label).map(str::to_owned),
-        keeps_copies: fleet.keeps_copies() && !failpoints::is(Bug::KeptCopyStopped),
+        keeps_copies: !failpoints::is(Bug::KeptCopyStopped),
         recorded: orders.recorded.clone(),
         is_paused: orders.paused,
         aborted_task: orders.aborted_task,
         ..Orders::default()
     };
-    if fleet.keeps_copies() && !follower.has(|profile| profile.worker) {
+    if !follower.report.profile.worker {
         own.lost = fleet.tracker.lost_balancers(fleet.service, &[State::Lost]);
     }
     if let Some(task) = own.task.as_mut().filter(|task| !is_label(&task.version.as_str())) {
@@ -100,9 +95,7 @@ fn has_missed_stop(fleet: Fleet<'_>, follower: &Follower, version: &str, trial: 
     let runs_other = copies.iter().any(|copy| {
         copy.version != version && Some(copy.version.as_str()) != trial && copy.state != CopyState::Failed
     });
-    if !runs_other
-        || follower.copy(version, CopyState::Ready).is_some()
-        || follower.has(|profile| profile.stop_first)
+    if !runs_other || follower.copy(version, CopyState::Ready).is_some() || follower.report.profile.stop_first
     {
         return false;
     }

@@ -7,7 +7,7 @@ use std::{
 
 use flux_records::follow::{CopyState, Profile, Task, TaskKind, TaskReport};
 use registry_catalog::{
-    Catalog, LEVEL_5, LEVEL_8, LEVEL_10, Record, ServiceName, Status,
+    Catalog, Record, ServiceName, Status,
     deploys::{AssignedTask, Versions},
     tables::Table,
 };
@@ -26,20 +26,6 @@ pub(super) struct Fleet<'a> {
 }
 
 impl<'a> Fleet<'a> {
-    /// Returns whether the cluster has placements, tasks and the rest of feature level 5.
-    pub fn has_orders(self) -> bool {
-        self.catalog.feature_level() >= LEVEL_5
-    }
-
-    /// Returns why the hosts cannot try new copies of the running version, if the cluster has a part of 0.1.3 or earlier.
-    pub fn too_old_to_renew(self) -> Option<String> {
-        if self.catalog.feature_level() < LEVEL_8 {
-            return Some("a node of the registry is of 0.1.3 or earlier".to_owned());
-        }
-        let old = self.present().find(|it| it.report.profile.is_some() && !it.report.state.can_renew)?;
-        Some(format!("the supervisor on {} is of 0.1.3 or earlier", old.report.host))
-    }
-
     /// Iterates over the supervisors that report.
     pub fn present(self) -> impl Iterator<Item = &'a Follower> {
         self.followers.values().filter(move |it| it.report.seq > 0 && !it.is_absent(self.now))
@@ -47,7 +33,7 @@ impl<'a> Fleet<'a> {
 
     /// Iterates over those of them that change their version.
     pub fn following(self) -> impl Iterator<Item = &'a Follower> {
-        self.present().filter(|it| !it.has(|profile| profile.fixed))
+        self.present().filter(|it| !it.report.profile.fixed)
     }
 
     /// Returns the placements from which no supervisor reports.
@@ -64,7 +50,7 @@ impl<'a> Fleet<'a> {
 
     /// Returns the profiles of the followers, and of those that are missing.
     pub fn profiles(self) -> Vec<Profile> {
-        let present = self.following().filter_map(|it| it.report.profile.clone());
+        let present = self.following().map(|it| it.report.profile.clone());
         present.chain(self.missing().into_iter().map(|it| it.1).filter(|it| !it.fixed)).collect()
     }
 
@@ -113,7 +99,10 @@ impl<'a> Fleet<'a> {
 
     /// Returns the version for which `--before-deploy` must run before `follower` may start.
     pub fn unprepared(self, versions: &Versions, follower: &Follower) -> Option<String> {
-        let profile = follower.report.profile.as_ref().filter(|_| follower.awaits_first_start())?;
+        if !follower.awaits_first_start() {
+            return None;
+        }
+        let profile = &follower.report.profile;
         let is_own = profile.fixed || versions.current.is_empty();
         let version = if is_own { &profile.version } else { &versions.current };
         let is_running = self.catalog.members(self.service).any(|it| it.spec.version == *version)
@@ -153,7 +142,7 @@ impl<'a> Fleet<'a> {
     /// Returns whether the requests must be held. A pause begins if supervisors are about to stop their copies, and some
     /// requests would then have no instance. It lasts until a copy serves, or until no host is about to supply one.
     pub fn needs_pause(self) -> bool {
-        let stopping = self.present().filter(|it| it.report.state.wants_pause && !it.has(|it| it.worker));
+        let stopping = self.present().filter(|it| it.report.state.wants_pause && !it.report.profile.worker);
         let stopping: Vec<&Follower> = stopping.collect();
         let is_paused = self.catalog.versions(self.service).orders.paused;
         if stopping.is_empty() {
@@ -183,9 +172,8 @@ impl<'a> Fleet<'a> {
     /// a pause would begin too late for the requests that then find no instance.
     pub fn has_gap(self) -> bool {
         let all_stop_first = self.catalog.versions(self.service).orders.deploy_owns_pause();
-        let mut servers = self.present().filter(|host| !host.has(|profile| profile.worker));
-        self.catalog.feature_level() >= LEVEL_10
-            && servers.any(|host| all_stop_first || host.report.state.wants_pause)
+        let mut servers = self.present().filter(|host| !host.report.profile.worker);
+        servers.any(|host| all_stop_first || host.report.state.wants_pause)
     }
 
     /// Returns whether held requests may still get a copy from `follower`, or from a successor that is starting one.

@@ -6,10 +6,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 pub use flux_records::follow::CopyState;
-use flux_records::{
-    follow::{Assignment, CopyReport, Profile, Report, TaskReport, TaskState},
-    level_5,
-};
+use flux_records::follow::{Assignment, CopyReport, Profile, Report, TaskReport, TaskState};
 use registry_catalog::Record;
 use serde::{Deserialize, Serialize};
 
@@ -39,16 +36,12 @@ pub struct FollowerReport {
     /// Whether the process is stopping.
     pub leaving: bool,
     /// With `leaving`: nobody asked it to stop.
-    #[serde(default, with = "level_5")]
     pub gave_up: bool,
-    /// `None` for a follower that takes no orders.
-    #[serde(default, with = "level_5")]
-    pub profile: Option<Profile>,
-    /// The rest of its state. The copies are in the field above, where older nodes read them.
-    #[serde(default, with = "level_5")]
+    /// How it runs the service.
+    pub profile: Profile,
+    /// The rest of its state. It has no copies, because those are in [`FollowerReport::copies`].
     pub state: Report,
     /// The name of its token, which the receiving node sets.
-    #[serde(default, with = "level_5")]
     pub owner: String,
 }
 
@@ -59,7 +52,7 @@ impl FollowerReport {
         host: &str,
         seq: u64,
         acted_on: &Assignment,
-        profile: Option<Profile>,
+        profile: Profile,
         state: Report,
     ) -> FollowerReport {
         let mut state = state.bounded();
@@ -141,18 +134,13 @@ impl Follower {
         self.report.leaving || self.has_vanished(now)
     }
 
-    /// Returns whether it has a profile that passes `test`.
-    pub fn has(&self, test: impl FnOnce(&Profile) -> bool) -> bool {
-        self.report.profile.as_ref().is_some_and(test)
-    }
-
     pub fn wanted_copies(&self) -> u32 {
-        self.report.profile.as_ref().map_or(1, |profile| profile.copies.max(1))
+        self.report.profile.copies.max(1)
     }
 
     /// Returns whether it needs the leader's consent for its first start.
     pub fn awaits_first_start(&self) -> bool {
-        self.has(|profile| profile.before_deploy) && !self.report.state.has_started
+        self.report.profile.before_deploy && !self.report.state.has_started
     }
 
     /// Returns its report about the task `id`.
@@ -168,7 +156,7 @@ impl Follower {
     pub fn owns(&self, record: &Record) -> bool {
         match record.spec.metadata.get(FOLLOWER_KEY) {
             Some(id) => id == self.report.id,
-            None => self.has(|profile| profile.fixed) && record.spec.address() == self.report.host,
+            None => self.report.profile.fixed && record.spec.address() == self.report.host,
         }
     }
 

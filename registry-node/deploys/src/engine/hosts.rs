@@ -87,7 +87,7 @@ pub(super) fn survey<'a>(fleet: Fleet<'a>, versions: &'a Versions, deploy: &Depl
         hosts.insert(HostKey::Follower(id.clone()), host);
     }
     // The instances of a supervisor with a fixed version do not name it.
-    let fixed = followers.iter().filter(|(_, it)| it.has(|profile| profile.fixed) && !it.is_absent(now));
+    let fixed = followers.iter().filter(|(_, it)| it.report.profile.fixed && !it.is_absent(now));
     let fixed: BTreeMap<&str, &String> =
         fixed.filter(|_| deploy.kind == DeployKind::Restart).map(|(id, it)| (&*it.report.host, id)).collect();
     for record in catalog.members(service) {
@@ -115,7 +115,7 @@ pub(super) fn survey<'a>(fleet: Fleet<'a>, versions: &'a Versions, deploy: &Depl
         && tracker.expired_instances(service, None).is_empty();
     for host in hosts.values_mut() {
         if let Some(follower) = host.follower
-            && (follower.has(|profile| profile.worker)
+            && (follower.report.profile.worker
                 || ((is_all_out || deploy.is_renewal()) && host.old.is_empty() && host.is_taken_out(deploy)))
         {
             let ready = |side| {
@@ -179,16 +179,13 @@ impl HostView<'_> {
         HostStatus { name, follows: self.follower.is_some(), state, detail }
     }
 
-    /// Returns whether the deploy must wait for this host's copy of the new version. A follower without a profile
-    /// that has yet to bring up the old version joins in later.
+    /// Returns whether the deploy must wait for this host's copy of the new version. A follower that has not reported to
+    /// this leader counts only if an old instance of it is up.
     pub fn is_awaited(&self, deploy: &Deploy) -> bool {
         match self.follower {
             _ if self.is_absent() => false,
             Some(follower) => {
-                let takes_part = follower.report.profile.is_some()
-                    || !self.old.is_empty()
-                    || follower.copy(&deploy.from, CopyState::Ready).is_some()
-                    || follower.report.copies.iter().any(|copy| copy.version == deploy.to);
+                let takes_part = follower.report.seq > 0 || !self.old.is_empty();
                 takes_part && starting(follower, deploy).0 != HostState::Ready
             }
             None => self.new.iter().any(|readiness| *readiness != Readiness::Ready),

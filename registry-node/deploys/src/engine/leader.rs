@@ -7,7 +7,7 @@ use std::{
 
 use flux_records::{Placement, follow::Assignment};
 use registry_catalog::{
-    Catalog, LEVEL_5, Provenance, ServiceName,
+    Catalog, Provenance, ServiceName,
     deploys::Phase,
     tables::{KEY_SEPARATOR, RowWrite, Table},
 };
@@ -143,9 +143,6 @@ impl Engine {
         let followers = self.followers.entry(service.clone()).or_default();
         let follower = followers.entry(report.id.clone()).or_insert_with(|| Follower::expected("", now));
         follower.hear(report, now);
-        if catalog.feature_level() < LEVEL_5 {
-            (follower.report.profile, follower.report.state) = Default::default();
-        }
         let asks = follower.awaits_first_start() || follower.report.state.wants_pause;
         // The followers of a deploy make at most 1,000 calls a second, until they reach the idle interval.
         let busy = Duration::from_millis(followers.len() as u64).clamp(HOLD_BUSY, HOLD_IDLE);

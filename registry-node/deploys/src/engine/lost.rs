@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use failpoints::Bug;
 use flux_records::follow::CopyState;
-use registry_catalog::{LEVEL_8, deploys::DeployOutcome};
+use registry_catalog::deploys::DeployOutcome;
 
 use super::{
     fleet::Fleet,
@@ -24,30 +24,23 @@ impl Deploy {
 }
 
 impl Fleet<'_> {
-    /// Returns whether supervisors keep replaced copies for lost balancers.
-    pub fn keeps_copies(self) -> bool {
-        self.catalog.feature_level() >= LEVEL_8
-    }
-
     /// Returns why `deploy` must not go ahead, if the balancers in one of `states` count as lost.
     pub fn objection(self, deploy: &Deploy, states: &[State]) -> Option<String> {
-        if !self.keeps_copies() || deploy.ignores_lost() || failpoints::is(Bug::LostBalancerIgnored) {
+        if deploy.ignores_lost() || failpoints::is(Bug::LostBalancerIgnored) {
             return None;
         }
         let lost = self.tracker.lost_balancers(self.service, states)?;
         let takes_part = self.present().filter(|it| deploy.concerns(it));
-        let (workers, servers): (Vec<_>, Vec<_>) =
-            takes_part.partition(|it| it.has(|profile| profile.worker));
+        let (workers, servers): (Vec<_>, Vec<_>) = takes_part.partition(|it| it.report.profile.worker);
         if deploy.workers || (servers.is_empty() && !workers.is_empty()) {
             return None;
         }
-        let stops_first =
-            deploy.plan.stop_first || servers.iter().any(|it| it.has(|profile| profile.stop_first));
+        let stops_first = deploy.plan.stop_first || servers.iter().any(|it| it.report.profile.stop_first);
         let cannot_keep = match servers.iter().find(|it| !it.report.state.can_keep) {
             // A first version replaces nothing.
             _ if deploy.is_first() => None,
             _ if stops_first => Some("--stop-first stops them".to_owned()),
-            Some(it) => Some(format!("the supervisor on {} is too old or has a fixed port", it.report.host)),
+            Some(it) => Some(format!("the supervisor on {} has a fixed port", it.report.host)),
             None => None,
         };
         lost.objection(cannot_keep.as_deref())

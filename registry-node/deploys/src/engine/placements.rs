@@ -34,14 +34,14 @@ const PER_SERVICE_MAX: usize = 10_000;
 
 /// Returns the row that a supervisor asks for. One with a fixed version has none, unless it is installed.
 fn wanted(follower: &Follower) -> Option<PlacementRow> {
-    let profile = follower.report.profile.clone().unwrap_or(Profile { copies: 1, ..Profile::default() });
+    let profile = follower.report.profile.clone();
     (profile.installed || !profile.fixed)
         .then(|| PlacementRow { profile, owner: follower.report.owner.clone() })
 }
 
 /// Returns the write that the last report of `follower` calls for.
 pub(super) fn update(fleet: Fleet<'_>, follower: &Follower) -> Option<RowWrite> {
-    let (report, new) = (&follower.report, wanted(follower).filter(|_| fleet.has_orders())?);
+    let (report, new) = (&follower.report, wanted(follower)?);
     let key = PlacementRow::key(fleet.service.as_str(), &report.host);
     let row = fleet.catalog.table(Table::Placements).get(&key);
     let (old, mod_rev) = (row.map(|row| PlacementRow::decode(&row.value)), row.map_or(0, |row| row.mod_rev));
@@ -136,7 +136,7 @@ pub(super) fn describe(fleet: Fleet<'_>) -> Vec<Placement> {
 
 impl PlacedHost<'_> {
     fn describe(&self, name: &str, fleet: Fleet<'_>, versions: &Versions) -> Placement {
-        let reported = self.supervisors.iter().find_map(|it| it.report.profile.as_ref());
+        let reported = self.supervisors.first().map(|supervisor| &supervisor.report.profile);
         let profile = reported.or(self.row.as_ref()).cloned().unwrap_or_default();
         let recorded = Some(versions.current.as_str()).filter(|it| !profile.fixed && !it.is_empty());
         let mut placement = Placement::default();

@@ -1,18 +1,18 @@
 //! The record of one deploy, which the table `deploys` has under the service's name, a tab and the deploy's id.
 //!
-//! A row may be JSON, so the names of the fields are part of the format.
+//! A row is JSON, so the names of the fields are part of the format.
 
 use std::time::Duration;
 
 use flux_records::{
     PinnedImage, ReleaseId, VERSION_BYTES_MAX,
     follow::{Checks, TEXT_BYTES_MAX},
-    level_5,
+    json_only,
     observations::Responses,
 };
 use registry_catalog::{
-    Invalid, LEVEL_8,
-    deploys::{DeployOutcome, Phase, decode, encode},
+    Invalid,
+    deploys::{DeployOutcome, Phase, encode},
 };
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +33,7 @@ const JUDGED_FROM: u32 = 20;
 
 /// The default hold of a restart.
 pub const RESTART_HOLD_MS: u32 = 10_000;
-/// Starts the reason of a deploy that a user has rolled back. Rows of 0.1.3 and earlier have no [`Ending`].
+/// Starts the reason of a deploy that a user has rolled back.
 pub(super) const REQUESTED: &str = "requested by";
 
 /// How a deploy proceeds.
@@ -56,25 +56,33 @@ pub struct DeployPlan {
     /// How long the deploy waits for copies to become ready, and again for copies to stop.
     pub start_timeout_ms: u32,
     /// What each host requests from its new copy.
-    #[serde(default, with = "level_5")]
+    #[serde(default, deserialize_with = "json_only::deserialize")]
     pub checks: Checks,
     /// Whether the new version may answer with other statuses than the old one.
-    #[serde(default, with = "level_5")]
+    #[serde(default, deserialize_with = "json_only::deserialize")]
     pub allow_status_change: bool,
     /// How long the old version keeps running after the promotion.
-    #[serde(default, with = "level_5")]
+    #[serde(default, deserialize_with = "json_only::deserialize")]
     pub standby_ms: u32,
     /// Whether the old version stops before the new one starts.
-    #[serde(default, with = "level_5")]
+    #[serde(default, deserialize_with = "json_only::deserialize")]
     pub stop_first: bool,
-    /// Whether it goes ahead although lost balancers may lose requests. It has an effect from feature level 8 on.
-    #[serde(default, with = "level_5")]
+    /// Whether it goes ahead although lost balancers may lose requests.
+    #[serde(default, deserialize_with = "json_only::deserialize")]
     pub ignores_lost: bool,
     /// Whether the caller has declined the service's default standby.
-    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    #[serde(
+        default,
+        deserialize_with = "json_only::deserialize",
+        skip_serializing_if = "json_only::is_default"
+    )]
     pub declines_standby: bool,
     /// Whether the caller has left the steps and the hold time to the registry.
-    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    #[serde(
+        default,
+        deserialize_with = "json_only::deserialize",
+        skip_serializing_if = "json_only::is_default"
+    )]
     pub has_default_holds: bool,
 }
 
@@ -133,14 +141,6 @@ impl DeployPlan {
             }
             None => Ok(self),
         }
-    }
-
-    /// Returns the flag of a setting that needs hosts with feature level 5.
-    pub fn level_5_flag(&self) -> Option<&'static str> {
-        let has_paths = matches!(&self.checks, Checks::Paths(paths) if !paths.is_empty());
-        let flags =
-            [(self.stop_first, "--stop-first"), (self.standby_ms > 0, "--standby"), (has_paths, "--check")];
-        flags.into_iter().find_map(|(is_set, flag)| is_set.then_some(flag))
     }
 
     pub(super) fn start_timeout(&self) -> Duration {
@@ -284,32 +284,51 @@ pub struct Deploy {
     /// The instances of the losing version that other tools must stop.
     pub to_stop: Vec<String>,
     /// What it replaces.
-    #[serde(default, with = "level_5")]
+    #[serde(default, deserialize_with = "json_only::deserialize")]
     pub kind: DeployKind,
     /// In a renewal, the number of hosts that have replaced their copies for good.
-    #[serde(default, with = "level_5")]
+    #[serde(default, deserialize_with = "json_only::deserialize")]
     pub replaced: u32,
     /// Whether all copies are workers, which get no requests.
-    #[serde(default, with = "level_5")]
+    #[serde(default, deserialize_with = "json_only::deserialize")]
     pub workers: bool,
     /// What the judge remembers.
-    #[serde(default, with = "level_5")]
+    #[serde(default, deserialize_with = "json_only::deserialize")]
     pub findings: Findings,
     /// Set if it was rolled back.
-    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    #[serde(
+        default,
+        deserialize_with = "json_only::deserialize",
+        skip_serializing_if = "json_only::is_default"
+    )]
     pub ending: Option<Ending>,
-    /// The new release. A renewal has the generation 0 if it has found nothing to replace, or if it began while the cluster
-    /// had a node or a supervisor of 0.1.3 or earlier.
-    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    /// The new release. A renewal has the generation 0 if it has found nothing to replace.
+    #[serde(
+        default,
+        deserialize_with = "json_only::deserialize",
+        skip_serializing_if = "json_only::is_default"
+    )]
     pub release: ReleaseId,
     /// The image of the old release, for a rollback.
-    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    #[serde(
+        default,
+        deserialize_with = "json_only::deserialize",
+        skip_serializing_if = "json_only::is_default"
+    )]
     pub old_image: Option<PinnedImage>,
     /// Whether a renewal has found that the image's tag has moved.
-    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    #[serde(
+        default,
+        deserialize_with = "json_only::deserialize",
+        skip_serializing_if = "json_only::is_default"
+    )]
     pub has_new_image: bool,
     /// The requests that the balancers have refused in the stages that have ended.
-    #[serde(default, with = "level_5", skip_serializing_if = "level_5::is_default")]
+    #[serde(
+        default,
+        deserialize_with = "json_only::deserialize",
+        skip_serializing_if = "json_only::is_default"
+    )]
     pub refused: u64,
 }
 
@@ -383,24 +402,10 @@ impl Deploy {
     }
 }
 
-/// Reads the row of a deploy, as a cluster at feature level `level` does.
-pub(super) fn decode_deploy(row: &[u8], level: u32) -> Option<Deploy> {
-    let mut deploy = decode::<Deploy>(row, level).filter(|deploy| !deploy.stages.is_empty())?;
-    if deploy.ending.is_none() && deploy.outcome == Some(DeployOutcome::RolledBack) {
-        deploy.ending =
-            Some(if deploy.reason.starts_with(REQUESTED) { Ending::Requested } else { Ending::Failed });
-    }
-    Some(deploy)
-}
-
 /// Like [`encode`], and shortens the deploy's lists if the row would be too long.
-pub(super) fn encode_deploy(mut deploy: Deploy, level: u32) -> Vec<u8> {
-    if level < LEVEL_8 {
-        // They would turn a row that older nodes can read into JSON.
-        (deploy.ending, deploy.refused) = (None, 0);
-    }
+pub(super) fn encode_deploy(mut deploy: Deploy) -> Vec<u8> {
     loop {
-        let row = encode(&deploy, level);
+        let row = encode(&deploy);
         let Deploy { hosts, to_stop, notes, .. } = &mut deploy;
         if row.len() <= ROW_BYTES_MAX
             || (hosts.pop().is_none() && to_stop.pop().or_else(|| notes.pop()).is_none())

@@ -3,7 +3,6 @@
 mod evidence;
 mod finish;
 pub(super) mod hold;
-mod old_hosts;
 mod refusals;
 mod renewal;
 mod start;
@@ -14,12 +13,8 @@ use std::time::Duration;
 use flux_records::{
     deadline::describe_cut,
     follow::{CopyState, JOB_TIME_MAX, TaskState},
-    level_5,
 };
-use registry_catalog::{
-    LEVEL_5, LEVEL_8,
-    deploys::{DeployOutcome, Phase, StartStep},
-};
+use registry_catalog::deploys::{DeployOutcome, Phase, StartStep};
 use serde::{Deserialize, Serialize};
 
 pub(super) use self::view::DeployView;
@@ -32,6 +27,7 @@ use self::{
 use super::{
     followers::repeated_restarts,
     hosts::{HostView, any_healthy},
+    migrate,
     record::{Deploy, DeployKind, Ending, HostState, HostStatus, LIST_MAX, clip},
     sides::Side,
     transitions::ServiceDeploys,
@@ -66,7 +62,6 @@ pub struct Progress {
     /// The hosts, those that need attention first.
     pub hosts: Vec<HostStatus>,
     /// The output of the service's last failure, which may be that of an earlier deploy.
-    #[serde(default, with = "level_5")]
     pub output: Option<Output>,
 }
 
@@ -168,9 +163,7 @@ impl RunningDeploy {
         let next = match (has_trial, deploy.outcome) {
             (true, None) => self.decide(rows, deploy, view, unfit),
             (true, Some(_)) => self.wind_down(rows, deploy, view),
-            (false, None) => {
-                old_hosts::next(rows, deploy, view, self.began).or_time_out(deploy, view.now - self.ordered.1)
-            }
+            (false, None) => Next::Apply(Decision::RollBack(migrate::WITHOUT_TRIAL.to_owned())),
             (false, Some(_)) => Next::Apply(Decision::End),
         };
         hosts.truncate(HOSTS_SHOWN_MAX);
@@ -263,11 +256,6 @@ impl RunningDeploy {
                 rows.versions.orders.assigned.take_if(|it| it.follower.is_none());
                 rows.advance(view.at_ms);
                 "advance"
-            }
-            Decision::Replaced => {
-                rows.versions.orders.assigned = None;
-                rows.latest().replaced += 1;
-                "end_task"
             }
             Decision::Advance => {
                 rows.advance(view.at_ms);
@@ -461,9 +449,7 @@ impl RunningDeploy {
             let hold =
                 Hold { deploy, measured: &self.evidence.with_pending(), warm_up, inherited, now, overtime };
             let doubt = of_host.or_else(|| hold.doubt());
-            if let Some(doubt) = doubt.as_ref().filter(|it| !deploy.findings.doubted[it.kind])
-                && view.fleet.catalog.feature_level() >= LEVEL_5
-            {
+            if let Some(doubt) = doubt.as_ref().filter(|it| !deploy.findings.doubted[it.kind]) {
                 return Next::Apply(Decision::RecordDoubt(doubt.kind));
             }
             match hold.decide(doubt) {
@@ -513,7 +499,7 @@ impl RunningDeploy {
 /// Stores the image that a host has loaded, so that the other hosts run the same one even if its tag moves again.
 fn pin_image(deploy: &mut Deploy, view: &DeployView<'_>) {
     let is_open = deploy.release.image.is_none() && deploy.outcome.is_none() && deploy.undoes == 0;
-    if is_open && view.fleet.catalog.feature_level() >= LEVEL_8 {
+    if is_open {
         let loaded = view
             .followers()
             .filter(|it| it.report.deploy_id == deploy.id && it.report.state.next_image.is_some());

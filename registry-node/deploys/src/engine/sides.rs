@@ -69,7 +69,7 @@ impl Deploy {
 
     /// Returns whether it concerns a supervisor like `follower`. One with a fixed version takes part only in restarts.
     pub(super) fn concerns(&self, follower: &Follower) -> bool {
-        self.kind == DeployKind::Restart || !follower.has(|profile| profile.fixed)
+        self.kind == DeployKind::Restart || !follower.report.profile.fixed
     }
 }
 
@@ -92,7 +92,7 @@ impl Follower {
     /// Returns its place among hosts that take turns.
     pub fn turn(&self) -> Turn {
         let (host, follower) = (self.report.host.clone(), self.report.id.clone());
-        Turn { lacks_command: !self.has(|it| it.before_deploy), host, follower }
+        Turn { lacks_command: !self.report.profile.before_deploy, host, follower }
     }
 }
 
@@ -100,8 +100,6 @@ impl<'a> Fleet<'a> {
     /// Returns whether `follower` takes part in `deploy`. A renewal leaves out the hosts that have yet to start at all.
     pub fn takes_part(self, versions: &Versions, deploy: &Deploy, follower: &Follower) -> bool {
         deploy.concerns(follower)
-            && (deploy.kind == DeployKind::Version
-                || (follower.report.state.can_renew || !deploy.is_renewal())
-                    && self.unprepared(versions, follower).is_none())
+            && (deploy.kind == DeployKind::Version || self.unprepared(versions, follower).is_none())
     }
 }

@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use flux_records::EncodedNotice;
+use flux_records::{EncodedNotice, follow::Profile};
 use registry_catalog::{
     Catalog, Command, InstanceId, Outcome, Proposal, Provenance, ServiceName, Spec, Status, Traffic,
     tables::Table,
@@ -37,7 +37,7 @@ struct World {
     seq: u64,
     /// The followers by name.
     hosts: BTreeMap<&'static str, Host>,
-    /// Those that take orders, the status of their new instances, and what they have done, such as `a start v2`.
+    /// Those that run the supervisor's plan, the status of their new instances, and what they have done, such as `a start v2`.
     supervisors: BTreeMap<&'static str, supervisor::Supervisor>,
     status: Status,
     events: Vec<String>,
@@ -73,6 +73,11 @@ fn tally(failures: u64, attempts: u64) -> Tally {
     Tally { attempts, failures }
 }
 
+/// The profile of a [`Host`].
+fn plain() -> Profile {
+    Profile { copies: 1, ..Profile::default() }
+}
+
 /// A plan whose holds last a second.
 fn plan() -> DeployPlan {
     DeployPlan { hold_ms: 1_000, ..DeployPlan::default() }
@@ -81,10 +86,6 @@ fn plan() -> DeployPlan {
 impl World {
     /// Creates a service whose followers run `v1`.
     fn new(hosts: &[&'static str]) -> World {
-        World::at_level(registry_catalog::FEATURE_LEVEL, hosts)
-    }
-
-    fn at_level(level: u32, hosts: &[&'static str]) -> World {
         let (catalog, now) = (Catalog::default(), Instant::now());
         let mut world = World {
             tracker: Tracker::new(&catalog, LOST_AFTER, now, 0),
@@ -106,7 +107,7 @@ impl World {
             samples: Vec::new(),
             is_quiet: false,
         };
-        world.apply(Command::SetFeatureLevel { level });
+        world.apply(Command::SetFeatureLevel { level: registry_catalog::FEATURE_LEVEL });
         world.join_balancer("lb");
         world.pass(2 * TICK);
         world
@@ -120,10 +121,7 @@ impl World {
 
     fn join_balancer(&mut self, name: &str) {
         let (id, name) = (name.to_owned(), name.to_owned());
-        self.apply(match self.catalog.feature_level() {
-            registry_catalog::LEVEL_9.. => Command::JoinAt { id, name, place: registry_catalog::Place::Host },
-            _ => Command::Join { id, name, service: None },
-        });
+        self.apply(Command::JoinAt { id, name, place: registry_catalog::Place::Host });
     }
 
     /// Registers the instance `HOST-VERSION`.
@@ -238,10 +236,17 @@ impl World {
         self.engine.assignment((&self.catalog, &self.tracker), &web(), id, self.now)
     }
 
-    /// Returns the assignment of a follower without a profile, which first calls if the leader does not know it.
+    /// Returns the assignment of a follower, which first calls if the leader does not know it.
     fn ask(&mut self, name: &str) -> Assignment {
         if self.assignment(name).is_none() {
-            self.hear(&FollowerReport::new(name, name, 1, &Assignment::default(), None, Default::default()));
+            self.hear(&FollowerReport::new(
+                name,
+                name,
+                1,
+                &Assignment::default(),
+                plain(),
+                Default::default(),
+            ));
         }
         self.assignment(name).unwrap()
     }
@@ -277,6 +282,7 @@ impl World {
             revision,
             deploy_id,
             copies: copies.clone(),
+            profile: plain(),
             ..Default::default()
         };
         self.hear(&report);

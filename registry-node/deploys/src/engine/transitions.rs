@@ -9,9 +9,9 @@ mod undo;
 use std::sync::Arc;
 
 use flux_input::command;
-use flux_records::{ReleaseId, follow::Checks, level_5};
+use flux_records::ReleaseId;
 use registry_catalog::{
-    Catalog, LEVEL_5, Provenance, ServiceName,
+    Catalog, Provenance, ServiceName,
     deploys::{
         AssignedTask, DeployOutcome, Phase, Routing, Standby, UnreadableRow, Versions, decode, encode,
     },
@@ -22,10 +22,8 @@ use serde::{Deserialize, Serialize};
 pub use self::abort::RunningCommand;
 use super::{
     fleet::Fleet,
-    record::{
-        Deploy, DeployKind, DeployPlan, Ending, HISTORY_MAX, REQUESTED, Stage, clip, decode_deploy,
-        encode_deploy,
-    },
+    migrate::decode_deploy,
+    record::{Deploy, DeployKind, DeployPlan, Ending, HISTORY_MAX, REQUESTED, Stage, clip, encode_deploy},
 };
 
 /// What a user asks of a service's deploys. Each is safe to repeat.
@@ -40,7 +38,6 @@ pub enum Request {
         /// The client's key for retries, or empty.
         request_id: String,
         /// If it queues behind a running deploy, how long it has waited.
-        #[serde(default, with = "level_5")]
         queued_ms: Option<u32>,
     },
     /// Skips the remaining holds of a deploy.
@@ -55,7 +52,7 @@ pub enum Request {
         /// An earlier version to return to instead.
         to: Option<String>,
     },
-    /// Replaces the copies of the running version. Needs feature level 5.
+    /// Replaces the copies of the running version.
     Restart {
         /// A validated plan, whose steps do not apply.
         plan: DeployPlan,
@@ -64,7 +61,7 @@ pub enum Request {
         /// If it queues behind a running deploy, how long it has waited.
         queued_ms: Option<u32>,
     },
-    /// Stops a `--before-deploy` that is running, and rolls its deploy back. Needs feature level 8.
+    /// Stops a `--before-deploy` that is running, and rolls its deploy back.
     AbortCommand {
         /// The task of the command, or 0 for the one that is running.
         task: u64,
@@ -77,18 +74,6 @@ impl Request {
         match self {
             Request::Deploy { request_id, queued_ms, .. }
             | Request::Restart { request_id, queued_ms, .. } => Some((request_id, (*queued_ms)?)),
-            Request::Promote { .. } | Request::RollBack { .. } | Request::AbortCommand { .. } => None,
-        }
-    }
-
-    /// Returns what the request needs feature level 5 for.
-    pub fn level_5_feature(&self) -> Option<&'static str> {
-        match self {
-            Request::Restart { .. } => Some("restart"),
-            Request::Deploy { queued_ms: Some(_), .. } => Some("--queue"),
-            Request::Deploy { plan, .. } if plan.allow_status_change => Some("--allow-status-change"),
-            Request::Deploy { plan, .. } if plan.checks != Checks::Default => Some("--check"),
-            Request::Deploy { plan, .. } => plan.level_5_flag(),
             Request::Promote { .. } | Request::RollBack { .. } | Request::AbortCommand { .. } => None,
         }
     }
@@ -109,7 +94,7 @@ impl ServiceDeploys {
     /// Reads the versions of a service and up to `limit` of its newest deploys. Transitions need all of them.
     pub fn read(catalog: &Catalog, service: &ServiceName, limit: usize) -> ServiceDeploys {
         let (versions, rows) = (catalog.versions(service), catalog.table(Table::Deploys));
-        let read = |id| decode_deploy(&rows.get(&key(service, id))?.value, catalog.feature_level());
+        let read = |id| decode_deploy(&rows.get(&key(service, id))?.value);
         let deploys = (1..=versions.latest).rev().take(limit.min(HISTORY_MAX)).map_while(read).collect();
         ServiceDeploys { service: service.clone(), versions, deploys }
     }
@@ -119,9 +104,7 @@ impl ServiceDeploys {
         catalog.check_deploys(service)?;
         let key = key(service, catalog.versions(service).latest);
         match catalog.table(Table::Deploys).get(&key) {
-            Some(row) if decode_deploy(&row.value, catalog.feature_level()).is_none() => {
-                Err(UnreadableRow(key))
-            }
+            Some(row) if decode_deploy(&row.value).is_none() => Err(UnreadableRow(key)),
             _ => Ok(()),
         }
     }
@@ -132,10 +115,8 @@ impl ServiceDeploys {
             let mod_rev = catalog.table(Table::Deploys).get(&key).map_or(0, |row| row.mod_rev);
             RowWrite::put(key, value).expecting(mod_rev)
         };
-        let level = catalog.feature_level();
-        let store =
-            |deploy: &Deploy| put(key(&self.service, deploy.id), encode_deploy(deploy.clone(), level));
-        let mut writes = vec![put(self.service.to_string(), encode(&self.versions, level))];
+        let store = |deploy: &Deploy| put(key(&self.service, deploy.id), encode_deploy(deploy.clone()));
+        let mut writes = vec![put(self.service.to_string(), encode(&self.versions))];
         // A rollback may end one deploy and start the next.
         let running = ServiceDeploys::read(catalog, &self.service, 1).running().map(|deploy| deploy.id);
         writes.extend(self.deploys.get(1).filter(|ended| Some(ended.id) == running).map(store));
@@ -177,7 +158,7 @@ impl ServiceDeploys {
                 let deploy = self.draft(fleet, &self.versions.current, plan.clone(), cause);
                 self.restart(fleet, Deploy { request_id: request_id.clone(), ..deploy })
             }
-            Request::AbortCommand { task } => self.abort_command(fleet, *task, cause),
+            Request::AbortCommand { task } => Ok(self.abort_command(fleet, *task, cause)),
             Request::Promote { id } => self.promote(*id, cause),
             Request::RollBack { id, to: None } => self.undo(fleet, *id, cause),
             Request::RollBack { id, to: Some(version) } => self.return_to(fleet, *id, version, cause),
@@ -329,7 +310,7 @@ impl ServiceDeploys {
 /// Returns a row as a backup stores it. A deploy that is undecided rolls back after a restore, which may be much later.
 pub fn for_backup(key: &str, row: &Arc<[u8]>) -> Arc<[u8]> {
     let changed = if key.contains(KEY_SEPARATOR) {
-        decode_deploy(row, LEVEL_5).filter(|deploy| deploy.outcome.is_none()).and_then(|mut deploy| {
+        decode_deploy(row).filter(|deploy| deploy.outcome.is_none()).and_then(|mut deploy| {
             let at_ms = deploy.stages.last()?.at_ms;
             roll_back(
                 &mut deploy,
@@ -337,10 +318,10 @@ pub fn for_backup(key: &str, row: &Arc<[u8]>) -> Arc<[u8]> {
                 "it was still running when the registry's backup was taken".to_owned(),
                 at_ms,
             );
-            Some(encode_deploy(deploy, LEVEL_5))
+            Some(encode_deploy(deploy))
         })
     } else {
-        decode::<Versions>(row, LEVEL_5).map(|mut versions| {
+        decode::<Versions>(row).map(|mut versions| {
             if let Some(routing) =
                 versions.running.as_mut().filter(|routing| routing.phase != Phase::Finishing)
             {
@@ -352,7 +333,7 @@ pub fn for_backup(key: &str, row: &Arc<[u8]>) -> Arc<[u8]> {
             (versions.orders.assigned, versions.orders.paused, versions.orders.aborted_task) =
                 (None, false, 0);
             versions.orders.has_gap = false;
-            encode(&versions, LEVEL_5)
+            encode(&versions)
         })
     };
     changed.map_or_else(|| row.clone(), Arc::from)

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use base64::{Engine, engine::general_purpose::STANDARD};
 use proto::{backup::KEYS_TABLE, registry::v1 as pb};
-use registry_catalog::{Foreign, LEVEL_4, Record, decode_foreign, encode_foreign, tables::Table};
+use registry_catalog::{Foreign, Record, decode_foreign, encode_foreign, tables::Table};
 use registry_core::registry::{Backup, Error};
 
 use super::{invalid, stored_instance};
@@ -22,12 +22,6 @@ pub fn saved_instance(record: &Record) -> pb::Instance {
         instance.url = format!("{PREFIX}{};{}", STANDARD.encode(encode_foreign(foreign)), instance.url);
     }
     instance
-}
-
-/// Returns the feature level that restoring these records needs, or 0 if it is below 4.
-pub fn instances_level(records: &[Arc<Record>]) -> u32 {
-    let mut foreign = records.iter().filter_map(|record| record.spec.foreign.as_deref());
-    if foreign.any(|foreign| foreign.level_4_feature().is_some()) { LEVEL_4 } else { 0 }
 }
 
 /// Converts the rows of a table on demand.

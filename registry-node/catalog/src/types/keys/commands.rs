@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Key, SessionId, SessionSpec, Timer, Value};
 
-/// A change to the key store. Needs feature level 7.
+/// A change to the key store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyCommand {
     /// Applies all operations at one revision, or none. Each sees the effect of those before it.

@@ -6,7 +6,7 @@ use flux_records::{PauseOwner, PlacementRow};
 use futures_util::future::join_all;
 use proto::backup::REMOVED_ROUTE;
 use registry_catalog::{
-    FEATURE_LEVEL, Invalid,
+    Invalid,
     deploys::{self, Versions},
     tables::{self, RowChange, RowWrite, Table},
 };
@@ -88,7 +88,7 @@ impl Registry {
             if table == Table::Deploys
                 && !write.key.contains(tables::KEY_SEPARATOR)
                 && let RowChange::Put(row) = &write.change
-                && deploys::decode::<Versions>(row, FEATURE_LEVEL).is_none()
+                && deploys::decode::<Versions>(row).is_none()
             {
                 let why = format!(
                     "has the record {:?} of the deploys, which this release cannot decode",

@@ -136,8 +136,7 @@ pub(super) fn summarise(rows: &mut ServiceDeploys, view: &DeployView<'_>, hosts:
     }
     if deploy.kind == DeployKind::Version {
         summarise_other_tools(deploy, view);
-    } else if is_rolled_back && has_stopped_old && !view.followers().all(|it| it.has(|profile| profile.image))
-    {
+    } else if is_rolled_back && has_stopped_old && !view.followers().all(|it| it.report.profile.image) {
         deploy.note(
             "any old copy that had stopped first has started again from the program's present files, which may have changed"
                 .to_owned(),
@@ -168,14 +167,6 @@ pub(super) fn summarise(rows: &mut ServiceDeploys, view: &DeployView<'_>, hosts:
         hosts.sort_unstable();
         hosts.dedup();
         deploy.note(format!("{}: {note}", name_hosts(hosts).unwrap_or_default()));
-    }
-    let is_outdated =
-        |it: &Follower| it.report.profile.is_none() || deploy.is_renewal() && !it.report.state.can_renew;
-    let outdated = fleet.present().filter(|it| deploy.concerns(it) && is_outdated(it));
-    if let Some(hosts) = name_hosts(outdated.map(|it| &*it.report.host))
-        && deploy.kind != DeployKind::Version
-    {
-        deploy.note(format!("missed {hosts}, whose registryctl is too old to replace its copies"));
     }
 }
 

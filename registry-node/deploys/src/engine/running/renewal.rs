@@ -19,17 +19,12 @@ const RECOVERY_MAX: Duration = Duration::from_secs(15);
 const NO_EARLIER_IMAGE: &str = "no host that reports has one to return to";
 
 fn has_image(follower: &Follower) -> bool {
-    follower.has(|profile| profile.image)
+    follower.report.profile.image
 }
 
 /// Returns the first transition of a renewal, or what it waits for.
 pub(super) fn begin(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, began: Duration) -> Next {
-    // It has first reported to this leader after the request.
-    if let Some(why) = view.fleet.too_old_to_renew() {
-        Next::Apply(Decision::RollBack(format!(
-            "{why}, which the leader did not know yet: repeat the command"
-        )))
-    } else if view.followers().any(has_image) {
+    if view.followers().any(has_image) {
         let assigned = view.fleet.assign_task(TaskKind::Load, &rows.versions.current, None, deploy.id);
         Next::Apply(Decision::order("load", rows, |it| {
             (it.step, it.assigned) = (StartStep::Load, Some(assigned))
@@ -62,7 +57,7 @@ pub(super) fn after_load(deploy: &Deploy, view: &DeployView<'_>, assigned: &Assi
 }
 
 /// Decides a deploy that no host has anything to replace for. One of the running version succeeds if that serves.
-pub(super) fn without_change(deploy: &Deploy, view: &DeployView<'_>, began: Duration) -> Next {
+fn without_change(deploy: &Deploy, view: &DeployView<'_>, began: Duration) -> Next {
     let (fleet, to) = (view.fleet, &deploy.to);
     if deploy.undoes > 0 {
         return Next::Apply(Decision::RollBack(NO_EARLIER_IMAGE.to_owned()));

@@ -42,15 +42,11 @@ pub(super) fn next(
     (began, waited): (Duration, Duration),
 ) -> Next {
     let (fleet, orders, to) = (view.fleet, &rows.versions.orders, deploy.name(Side::New));
-    if let Some(host) = fleet.unheard_since(began).filter(|_| fleet.has_orders()) {
+    if let Some(host) = fleet.unheard_since(began) {
         return Next::WaitFor(format!("{host} to report"));
     }
     if !rows.versions.has_candidate {
-        return if fleet.has_orders() {
-            prepare(rows, deploy, view, began)
-        } else {
-            Next::Apply(Decision::StartCopies(None))
-        };
+        return prepare(rows, deploy, view, began);
     }
     if let Some(first) = &orders.first {
         let host = view.hosts.get(&HostKey::Follower(first.clone())).filter(|host| !host.is_absent());
@@ -114,7 +110,7 @@ fn prepare(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, began:
         Next::Apply(Decision::order(name, rows, |it| (it.step, it.assigned) = (step, Some(assigned))))
     };
     if orders.step <= StartStep::Load && deploy.undoes == 0 && deploy.changes_code() {
-        if let Some(follower) = choose(deploy, view, |it| it.has(|profile| profile.before_deploy)) {
+        if let Some(follower) = choose(deploy, view, |it| it.report.profile.before_deploy) {
             return assign("before_deploy", StartStep::BeforeDeploy, TaskKind::BeforeDeploy, Some(follower));
         }
         if let Some((host, _)) = fleet.missing().into_iter().find(|it| it.1.before_deploy && !it.1.fixed) {
@@ -180,7 +176,6 @@ fn choose<'a>(
             has_nothing_new,
             lacks_old,
             !any_healthy(&host.old),
-            it.report.profile.is_none(),
             host.name,
         )
     };

@@ -71,8 +71,6 @@ pub(super) enum Decision {
     },
     /// It has nothing to replace.
     Unchanged,
-    /// A host of 0.1.3 or earlier has replaced its copies.
-    Replaced,
     Advance,
     /// Store that this kind of request is in doubt, for the next leader.
     RecordDoubt(usize),

@@ -78,7 +78,7 @@ fn copies_that_cannot_be_kept_are_not_replaced() {
     let mut world = World::new(&["a"]);
     world.add_silent_edge();
     world.pass(LOST_AFTER);
-    world.refuses(deploy("v2", plan()), "the supervisor on a is too old");
+    world.refuses(deploy("v2", plan()), "the supervisor on a has a fixed port");
 }
 
 #[test]
@@ -95,11 +95,11 @@ fn deploy_ends_unchanged_if_the_balancer_was_cut_off_just_before() {
 }
 
 #[test]
-fn lost_balancer_does_not_concern_workers_unrouted_services_or_older_clusters() {
+fn lost_balancer_does_not_concern_workers_or_unrouted_services() {
     let mut unrouted = World::supervised(&["a"], &profile());
     unrouted.selectors = vec![("other".to_owned(), String::new())];
     let workers = World::supervised(&["a"], &Profile { worker: true, ..profile() });
-    for mut world in [unrouted, workers, World::at_level(registry_catalog::LEVEL_7, &["a"])] {
+    for mut world in [unrouted, workers] {
         world.tick();
         world.is_connected = false;
         world.pass(LOST_AFTER);

@@ -464,21 +464,6 @@ fn queued_deploys_start_in_the_order_in_which_they_began_to_wait() {
 }
 
 #[test]
-fn an_older_host_is_named_and_an_older_cluster_gets_nothing_new() {
-    let mut world = World::new(&["old"]);
-    for request in [restart(), deploy("v2", DeployPlan { stop_first: true, ..plan() })] {
-        assert!(world.request(request).unwrap_err().starts_with("the supervisor on old is too old"));
-    }
-    let mut world = World::at_level(4, &[]);
-    world.boot("a", &profile());
-    world.pass(SECOND);
-    assert_eq!(world.succeeds(deploy("v2", plan())), "a start v2, a stop v1");
-    world.catalog.skip_to(1_000);
-    assert_eq!(world.catalog.table(Table::Placements).revision(), 0);
-    assert!(world.catalog.table(Table::Deploys).with_prefix("").all(|(_, row)| row.value[0] == 1));
-}
-
-#[test]
 fn the_rows_in_json_keep_their_format() {
     let mut world =
         World::supervised(&["a"], &Profile { before_deploy: true, stop_first: true, ..profile() });

@@ -314,21 +314,15 @@ fn the_rollback_of_a_moved_tag_passes_a_failing_host_and_fails() {
 }
 
 #[test]
-fn hosts_reload_in_turn_while_one_is_of_0_1_3() {
-    let mut world = World::supervised(&["a", "b"], &containers());
-    world.host("b").is_old = true;
-    world.tick();
-    let refusal = world.deploy("v1", DeployPlan { manual: true, ..plan() }).unwrap_err();
-    assert!(refusal.starts_with("--manual needs a new version, because the supervisor on b is of 0.1.3"));
-    assert_eq!(world.succeeds(restart()), "a start v1, a stop v1, b start v1, b stop v1");
-    world.move_tag("a");
-    assert_eq!(
-        world.succeeds(deploy("v1", plan())),
-        "a migrate v1, a start v1, a stop v1, b start v1, b stop v1"
-    );
-    world.host("a").fails = vec!["start v1"];
-    assert_eq!(world.fails(ROLL_BACK, "a: exited with 3"), "a start v1, b start v1, b stop v1");
-    assert_eq!(world.fails(restart(), "a: exited with 3"), "a start v1");
+fn a_stored_restart_without_a_trial_is_rolled_back() {
+    let mut world = World::supervised(&["a"], &profile());
+    world.request(restart()).unwrap();
+    let mut rows = ServiceDeploys::read(&world.catalog, &web(), 1);
+    rows.deploys[0].release.generation = 0;
+    world.apply(Command::WriteRows { table: Table::Deploys, writes: rows.writes(&world.catalog) });
+    world.reach(Phase::Done, 0);
+    assert_eq!(world.latest().reason, migrate::WITHOUT_TRIAL);
+    assert_eq!(world.succeeds(restart()), "a start v1, a stop v1");
 }
 
 #[test]
@@ -368,8 +362,13 @@ fn a_row_that_cannot_be_decoded_is_never_taken_for_an_empty_one() {
         writes: vec![RowWrite::put("web", b"\x03new".to_vec())],
     };
     assert!(matches!(World::new(&[]).apply(write()), Outcome::Refused(_)));
-    let mut world = World::at_level(7, &[]);
+    // Below feature level 8, the catalog stored such a row.
+    let mut world = World::new(&[]);
+    world.catalog = Catalog::default();
+    world.change_leader();
+    world.apply(Command::SetFeatureLevel { level: 7 });
     world.apply(write());
+    world.apply(Command::SetFeatureLevel { level: registry_catalog::FEATURE_LEVEL });
     assert!(world.deploy("v2", plan()).unwrap_err().contains("cannot be decoded"));
 }
 

@@ -22,8 +22,6 @@ pub(super) struct Supervisor {
     /// The image that its tag stands for, and the pin of its last load.
     pub tag: Option<PinnedImage>,
     pub last_pin: Option<PinnedImage>,
-    /// Whether it reports as a supervisor of 0.1.3.
-    pub is_old: bool,
     pub is_silent: bool,
     /// Whether a lost balancer has not seen the drains of its copies.
     pub keeps: bool,
@@ -83,7 +81,7 @@ impl World {
     pub(super) fn shut_down(&mut self, name: &str, gave_up: bool) {
         let host = self.supervisors.remove(name).unwrap();
         host.versions.keys().for_each(|id| self.deregister(&format!("{name}-{id}")));
-        let (assignment, profile) = (self.assignment(&host.id).unwrap(), Some(host.plan.profile().clone()));
+        let (assignment, profile) = (self.assignment(&host.id).unwrap(), host.plan.profile().clone());
         let report = FollowerReport::new(&host.id, name, self.seq, &assignment, profile, Report::default());
         self.hear(&FollowerReport { leaving: true, gave_up, ..report });
         self.tick();
@@ -98,8 +96,8 @@ impl World {
                 host.plan.assign(assignment);
                 host.pending.extend(host.plan.actions(self.now));
             }
-            let (acted_on, profile) = (assignment.unwrap_or_default(), Some(host.plan.profile().clone()));
-            let report = Report { can_renew: !host.is_old, ..host.plan.report() };
+            let (acted_on, profile) = (assignment.unwrap_or_default(), host.plan.profile().clone());
+            let report = host.plan.report();
             self.hear(&FollowerReport::new(&host.id, name, self.seq, &acted_on, profile, report));
         }
         self.supervisors = all;

@@ -55,18 +55,13 @@ fn without_instances_only_the_version_is_recorded() {
 
 #[test]
 fn a_follower_without_an_instance_gets_a_real_deploy() {
-    let mut world = World::at_level(4, &["a"]);
+    let mut world = World::new(&["a"]);
     promoted(&mut world, "v2");
     world.deregister("a-v2");
     world.hosts.get_mut("a").unwrap().stuck = Some(CopyState::Failed);
     assert_eq!(world.deploy("v3", plan()), Ok((2, true)));
     world.reach(Phase::Done, 0);
     assert_eq!(world.catalog.versions(&web()).current, "v2");
-
-    world.hosts.clear();
-    world.pass(Duration::from_secs(9));
-    assert_eq!(world.deploy("v3", plan()), Ok((3, true)));
-    assert_eq!(world.catalog.versions(&web()).current, "v3");
 }
 
 #[test]
@@ -155,23 +150,27 @@ fn plans_and_labels_are_checked() {
 }
 
 #[test]
-fn the_rows_keep_their_format_and_fit_their_limit() {
-    let mut world = World::at_level(4, &["a"]);
-    promoted(&mut world, "v2");
-    world.deploy("v3", plan()).unwrap();
-    let hex = |key: &str| -> String {
-        world
-            .catalog
-            .table(Table::Deploys)
-            .get(key)
-            .unwrap()
-            .value
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect()
-    };
-    expect_test::expect_file!["golden_rows.txt"].assert_eq(&format!("{}\n{}\n", hex("web"), hex("web\t1")));
+fn the_rows_in_bincode_are_read() {
+    let byte = |line: &str, at: usize| u8::from_str_radix(&line[at..at + 2], 16).unwrap();
+    let rows = include_str!("golden_rows.txt").lines();
+    let rows = rows.map(|line| Vec::from_iter((0..line.len()).step_by(2).map(|at| byte(line, at))));
+    let writes = ["web", "web\t1"].into_iter().zip(rows).map(|(key, row)| RowWrite::put(key, row)).collect();
+    let mut world = World::new(&[]);
+    world.apply(Command::WriteRows { table: Table::Deploys, writes });
 
+    let Versions { current, previous, running, .. } = world.catalog.versions(&web());
+    assert_eq!([current, previous, running.unwrap().new], ["v2", "v1", "v3"]);
+    let row = world.catalog.table(Table::Deploys).get("web\t1").unwrap();
+    let deploy = migrate::decode_deploy(&row.value).unwrap();
+    assert_eq!((&*deploy.to, deploy.outcome), ("v2", Some(DeployOutcome::Promoted)));
+    assert_eq!(deploy.plan, DeployPlan { hold_ms: 0, ..plan() });
+    assert_eq!((deploy.stage().phase, &*deploy.hosts[0].name), (Phase::Done, "a"));
+}
+
+#[test]
+fn the_rows_fit_their_limit() {
+    let mut world = World::new(&["a"]);
+    promoted(&mut world, "v2");
     let (mut deploy, long) = (world.latest(), "x".repeat(256));
     let host =
         HostStatus { name: long.clone(), follows: true, state: HostState::Failed, detail: long.clone() };
@@ -181,8 +180,7 @@ fn the_rows_keep_their_format_and_fit_their_limit() {
     [&mut deploy.from, &mut deploy.to, &mut deploy.request_id, &mut deploy.by, &mut deploy.why]
         .into_iter()
         .for_each(|text| text.clone_from(&long));
-    assert!(registry_catalog::deploys::encode(&deploy, 4).len() <= Table::Deploys.limits().value_bytes);
     // JSON needs six bytes for a control character.
     (deploy.workers, deploy.notes) = (true, vec!["\u{1}".repeat(256); 16]);
-    assert!(record::encode_deploy(deploy, 5).len() <= Table::Deploys.limits().value_bytes);
+    assert!(record::encode_deploy(deploy).len() <= Table::Deploys.limits().value_bytes);
 }

@@ -20,12 +20,10 @@ impl ServiceDeploys {
     /// Returns the command of `task` if it is still running. With 0, it returns any command.
     pub(in crate::engine) fn running_command(&self, fleet: Fleet<'_>, task: u64) -> Option<RunningCommand> {
         let (host, id) = match &self.versions.orders.assigned {
-            Some(it) if matches!(it.task.kind, TaskKind::BeforeDeploy | TaskKind::RefreshFirst) => {
-                (&it.host, it.task.id)
-            }
+            Some(it) if it.task.kind == TaskKind::BeforeDeploy => (&it.host, it.task.id),
             Some(_) => return None,
             // A host that had vanished may have returned with its command still running.
-            None => fleet.present().filter(|it| it.has(|profile| profile.before_deploy)).find_map(|it| {
+            None => fleet.present().filter(|it| it.report.profile.before_deploy).find_map(|it| {
                 let running =
                     it.report.state.task.as_ref().filter(|task| task.state == TaskState::Running)?;
                 Some((&it.report.host, running.id))
@@ -34,22 +32,12 @@ impl ServiceDeploys {
         (task == 0 || task == id).then(|| RunningCommand { host: host.clone(), task: id })
     }
 
-    pub(super) fn abort_command(
-        &mut self,
-        fleet: Fleet<'_>,
-        task: u64,
-        cause: &Provenance,
-    ) -> Result<u64, String> {
-        let Some(RunningCommand { host, task }) = self.running_command(fleet, task) else { return Ok(0) };
-        if fleet.present().any(|it| it.task(task).is_some() && !it.report.state.can_renew) {
-            return Err(format!(
-                "the supervisor on {host} is too old for --abort-command: stop the command on that host"
-            ));
-        }
+    pub(super) fn abort_command(&mut self, fleet: Fleet<'_>, task: u64, cause: &Provenance) -> u64 {
+        let Some(RunningCommand { task, .. }) = self.running_command(fleet, task) else { return 0 };
         self.versions.orders.aborted_task = task;
         if self.running().is_some_and(|it| it.outcome.is_none()) {
             self.roll_back_on_request(cause);
         }
-        Ok(self.running().map_or(0, |it| it.id))
+        self.running().map_or(0, |it| it.id)
     }
 }

@@ -14,21 +14,17 @@ use crate::engine::{
 /// Adapts the deploy of a new version, or refuses it.
 pub(super) fn fit(deploy: &mut Deploy, fleet: Fleet<'_>) -> Result<(), String> {
     let (service, profiles) = (fleet.service, fleet.profiles());
-    let is_outdated = fleet.following().any(|it| it.report.profile.is_none());
-    deploy.workers = !profiles.is_empty() && !is_outdated && profiles.iter().all(|it| it.worker);
+    deploy.workers = !profiles.is_empty() && profiles.iter().all(|it| it.worker);
     let plan = &mut deploy.plan;
     plan.stop_first |= profiles.iter().any(|it| it.stop_first);
     let can_stay = !plan.stop_first && !profiles.iter().any(|profile| profile.worker);
     // A rollback is meant to stop the version that it replaces.
-    if can_stay && plan.standby_ms == 0 && !plan.declines_standby && deploy.undoes == 0 && !is_outdated {
+    if can_stay && plan.standby_ms == 0 && !plan.declines_standby && deploy.undoes == 0 {
         plan.standby_ms = default_standby_ms(fleet, &deploy.from);
     }
     if plan.standby_ms > 0 && !can_stay {
         let why = if plan.stop_first { "--stop-first stops it" } else { "a worker would keep taking jobs" };
         return Err(format!("the old version of {service} cannot stay, because {why}: leave out --standby"));
-    }
-    if let Some(flag) = plan.level_5_flag() {
-        require_orders(fleet, flag)?;
     }
     deploy.flag_for_requests(fleet).or_else(|| deploy.flag_for_followers(fleet)).map_or(Ok(()), Err)?;
     let plan = &mut deploy.plan;
@@ -72,19 +68,6 @@ impl Deploy {
             .map(|it| it.1)
     }
 
-    /// `stops_first` is set if the hosts honour `--stop-first` by themselves.
-    pub(super) fn flag_that_needs_a_trial(&self, stops_first: bool) -> Option<&'static str> {
-        let DeployPlan { manual, min_requests, max_latency_ms, max_errors_ppm, stop_first, .. } = self.plan;
-        let flags = [
-            (manual, "--manual"),
-            (min_requests > 0, "--min-requests"),
-            (max_latency_ms > 0, "--max-latency"),
-            (max_errors_ppm != DeployPlan::default().max_errors_ppm, "--max-errors"),
-            (stop_first && !stops_first, "--stop-first"),
-        ];
-        self.flag_for_shares().or(flags.into_iter().find(|it| it.0).map(|it| it.1))
-    }
-
     fn flag_for_requests(&self, fleet: Fleet<'_>) -> Option<String> {
         (self.workers && (self.has_paths() || self.plan.min_requests > 0 || self.plan.max_latency_ms > 0)).then(|| {
             format!("{} is a worker, which gets no requests: leave out --check, --min-requests and --max-latency", fleet.service)
@@ -103,13 +86,4 @@ impl Deploy {
         let (id, flag) = (&record.spec.id, if self.plan.stop_first { "--stop-first" } else { "--check" });
         Some(format!("{flag} does not reach instance {id}: run it with `registryctl run --follow`"))
     }
-}
-
-/// Refuses `feature` if a follower would ignore it.
-pub(super) fn require_orders(fleet: Fleet<'_>, feature: &str) -> Result<(), String> {
-    let Some(old) = fleet.present().find(|it| it.report.profile.is_none()) else { return Ok(()) };
-    Err(format!(
-        "the supervisor on {} is too old for {feature}: upgrade registryctl there, and start it again",
-        old.report.host
-    ))
 }

@@ -5,15 +5,11 @@ use std::collections::BTreeSet;
 use flux_input::command;
 use flux_records::follow::TaskKind;
 use registry_catalog::{
-    Catalog, LEVEL_8, Provenance, Status,
+    Catalog, Provenance, Status,
     deploys::{DeployOutcome, Phase, Versions},
 };
 
-use super::{
-    ServiceDeploys,
-    flags::{fit, require_orders},
-    stage,
-};
+use super::{ServiceDeploys, flags::fit, stage};
 use crate::engine::{
     fleet::Fleet,
     followers::FOLLOWER_KEY,
@@ -31,8 +27,7 @@ impl ServiceDeploys {
         plan: DeployPlan,
         cause: &Provenance,
     ) -> Deploy {
-        let can_pin = fleet.catalog.feature_level() >= LEVEL_8;
-        let reported = || fleet.following().find_map(|it| it.report.state.image.clone()).filter(|_| can_pin);
+        let reported = || fleet.following().find_map(|it| it.report.state.image.clone());
         Deploy {
             id: self.versions.latest + 1,
             from: self.versions.current.clone(),
@@ -99,7 +94,6 @@ impl ServiceDeploys {
 
     pub(super) fn restart(&mut self, fleet: Fleet<'_>, mut deploy: Deploy) -> Result<u64, String> {
         self.require_idle(fleet)?;
-        require_orders(fleet, "restart")?;
         if fleet.present().next().is_none() && !fleet.is_placed() {
             return Err(format!(
                 "no `registryctl run` or `install` of {} is known: `registryctl services` lists the services",
@@ -107,7 +101,7 @@ impl ServiceDeploys {
             ));
         }
         if deploy.to.is_empty() {
-            let fixed = || fleet.present().find_map(|it| Some(it.report.profile.as_ref()?.version.clone()));
+            let fixed = || fleet.present().next().map(|it| it.report.profile.version.clone());
             deploy.to = fleet.own_version().or_else(fixed).unwrap_or_default();
         }
         self.renew(fleet, Deploy { kind: DeployKind::Restart, ..deploy })
@@ -116,29 +110,11 @@ impl ServiceDeploys {
     /// Starts a deploy that keeps the version.
     pub(super) fn renew(&mut self, fleet: Fleet<'_>, mut deploy: Deploy) -> Result<u64, String> {
         // After an election, only the placements tell how the hosts run the service.
-        let present = fleet.present().filter_map(|it| it.report.profile.clone());
+        let present = fleet.present().map(|it| it.report.profile.clone());
         let all = present.chain(fleet.missing().into_iter().map(|it| it.1));
         let hosts: Vec<_> = all.filter(|it| deploy.kind == DeployKind::Restart || !it.fixed).collect();
         deploy.from = deploy.to.clone();
         deploy.workers = !hosts.is_empty() && hosts.iter().all(|it| it.worker);
-        if let Some(why) = fleet.too_old_to_renew() {
-            if deploy.kind == DeployKind::Restart || hosts.iter().any(|it| it.image) {
-                let is_kept = hosts.iter().all(|it| !it.image || it.stop_first);
-                if let Some(flag) = deploy.flag_that_needs_a_trial(is_kept) {
-                    return Err(format!(
-                        "{flag} needs a new version, because {why}: upgrade it, or leave out the flag"
-                    ));
-                }
-                deploy
-                    .note(format!("each host replaces its copies by itself, without a trial, because {why}"));
-            }
-            if deploy.kind == DeployKind::Restart {
-                self.versions.orders.end_standby();
-            }
-            // Each host pulls the tag by itself.
-            (self.versions.orders.recorded.image, deploy.plan.standby_ms) = (None, 0);
-            return Ok(self.add(deploy));
-        }
         deploy.release.generation = deploy.stage().at_ms.max(self.last_generation() + 1);
         deploy.plan.stop_first |= hosts.iter().any(|it| it.stop_first);
         match deploy.unhonoured_flag(fleet) {
@@ -172,15 +148,13 @@ impl ServiceDeploys {
         let serving = match self.serving_version(catalog, &deploy.to)? {
             Some(version) => Some(version),
             // Hosts that wait for their first version have the empty one.
-            None if current.is_empty() => {
-                fleet.own_version().or((is_placed && fleet.has_orders()).then(String::new))
-            }
+            None if current.is_empty() => fleet.own_version().or(is_placed.then(String::new)),
             None => (is_placed || catalog.members(service).any(|it| it.spec.version == *current))
                 .then(|| current.clone()),
         };
         let is_running = serving.as_ref().is_none_or(|version| *version == deploy.to);
         let needs_hosts = || fleet.profiles().iter().any(|it| it.image) || !fleet.serves(&deploy.to);
-        let refreshes = is_running && is_placed && fleet.has_orders() && deploy.undoes == 0 && needs_hosts();
+        let refreshes = is_running && is_placed && deploy.undoes == 0 && needs_hosts();
         if is_running && !refreshes && *current == deploy.to {
             return Ok(0);
         }

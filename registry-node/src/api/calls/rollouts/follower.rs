@@ -48,7 +48,7 @@ pub(super) fn report(request: pb::FollowRequest) -> Result<FollowerReport, Inval
     let mut acted_on = Assignment::default();
     (acted_on.revision, acted_on.deploy_id) = (request.revision, request.deploy_id);
     let (host, profile) =
-        (if host.is_empty() { &id } else { &host }, request.profile.map(profile).transpose()?);
+        (if host.is_empty() { &id } else { &host }, profile(request.profile.unwrap_or_default())?);
     let report = FollowerReport::new(&id, host, request.seq.max(1), &acted_on, profile, state);
     Ok(FollowerReport { leaving: request.leaving, gave_up: request.gave_up, ..report })
 }

@@ -1,6 +1,6 @@
-//! Tests of the state that feature level 1 adds: lasting maintenance, the roster and service settings.
+//! Tests of lasting maintenance, the roster and service settings.
 
-use expect_test::{expect, expect_file};
+use expect_test::expect;
 
 use super::*;
 
@@ -112,7 +112,7 @@ fn roster_and_settings_are_bounded() {
 
 /// Also checks that every step changes the hash.
 #[test]
-fn bytes_of_level_1_are_frozen() {
+fn stored_bytes_of_level_1_are_read() {
     let drain = Command::Drain { term: 7, id: id("a"), reg_rev: 1, ready: Some(vec![2]) };
     let proposals = [
         parse("register web/a"),
@@ -135,7 +135,7 @@ fn bytes_of_level_1_are_frozen() {
         frozen.extend([hex(&command), hex(&result)]);
     }
     frozen.extend(catalog.to_chunks().iter().map(|chunk| hex(chunk)));
-    expect_file!["../golden_level_1.txt"].assert_eq(&frozen.join("\n"));
+    assert_same_as_stored(include_str!("../golden_level_1.txt"), &frozen);
     catalog.apply(7, &parse("deregister a"));
     assert!(hashes.insert(catalog.hash()));
 }

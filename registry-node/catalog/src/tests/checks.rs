@@ -1,11 +1,9 @@
-//! Tests of what feature level 4 adds.
+//! Tests of gRPC checks, the output of checks, previous shares and conflicts.
 
 mod conflicts;
 
-use expect_test::expect_file;
-
 use super::{
-    level_3::{TTL, consul, http, new_check, register, restarted, set_health},
+    foreign::{TTL, consul, http, new_check, register, restarted, set_health},
     *,
 };
 
@@ -129,7 +127,7 @@ fn new_kinds_of_check_are_hashed_and_validated() {
 }
 
 #[test]
-fn bytes_of_level_4_are_frozen() {
+fn stored_bytes_of_level_4_are_read() {
     let same_check = consul("db", "b", vec![new_check("c", TTL, Health::Passing)]);
     let proposals = [
         register(checked_by(grpc("shop.Cart"))),
@@ -140,20 +138,17 @@ fn bytes_of_level_4_are_frozen() {
         set(SettingsChange { min_drain_ms: Some(70_000), ..SettingsChange::default() }),
         set(SettingsChange { previous_traffic: Some(vec![shares("v0=100")]), ..SettingsChange::default() }),
     ];
-    let (mut catalog, mut frozen, mut versions) = (at_level(4), Vec::new(), Vec::new());
-    let version = |bytes: &[u8], kind| envelope::open(bytes, kind).expect("valid").0;
+    let (mut catalog, mut frozen) = (at_level(4), Vec::new());
     for proposal in proposals {
         let outcome = catalog.apply(7, &proposal).outcome;
         let (command, result) = (encode_proposal(&proposal), encode_outcome(&outcome));
         assert_eq!((decode_proposal(&command), decode_outcome(&result)), (Ok(proposal), Ok(outcome)));
-        versions.push((version(&command, Kind::COMMAND), version(&result, Kind::OUTCOME)));
         frozen.extend([hex(&command), hex(&result)]);
     }
-    assert_eq!(versions, [(5, 5), (5, 5), (4, 5), (2, 2), (2, 5), (5, 5), (5, 5)]);
     let foreign = checked_by(grpc("")).foreign.expect("foreign");
     let saved = encode_foreign(&foreign);
-    assert_eq!((version(&saved, Kind::FOREIGN), decode_foreign(&saved)), (2, Ok(foreign)));
+    assert_eq!(decode_foreign(&saved), Ok(foreign));
     frozen.push(hex(&saved));
     frozen.extend(restarted(&catalog).to_chunks().iter().map(|chunk| hex(chunk)));
-    expect_file!["../golden_level_4.txt"].assert_eq(&frozen.join("\n"));
+    assert_same_as_stored(include_str!("../golden_level_4.txt"), &frozen);
 }

@@ -1,6 +1,4 @@
-//! Tests of what feature level 2 adds: grants, tokens, identities and guards.
-
-use expect_test::expect_file;
+//! Tests of grants, tokens, identities and guards.
 
 use super::*;
 
@@ -251,13 +249,9 @@ fn identities_survive_a_snapshot_of_many_chunks() {
     let (mut catalog, mut plain) = (at_level_2(), at_level_2());
     for number in 0..300 {
         let proposal = parse(&format!("register web/{number} #c{number}.1"));
-        plain.apply(7, &proposal);
         catalog.apply(7, &sent_by(["", "one", "other"][number % 3], &[], proposal));
     }
     assert!(restarted(&catalog).to_chunks().len() > 5);
-    let version =
-        |catalog: &Catalog| envelope::open(&catalog.to_chunks()[0], Kind::RECORDS).expect("valid").0;
-    assert_eq!((version(&plain), version(&catalog)), (2, 4));
 }
 
 #[test]
@@ -274,7 +268,7 @@ fn hash_covers_identities() {
 
 /// Also checks that every step changes the hash, which the snapshot contains.
 #[test]
-fn bytes_of_level_2_are_frozen() {
+fn stored_bytes_of_level_2_are_read() {
     let numbered = |seq, proposal| Proposal { origin: Some(Origin { client: "c".into(), seq }), ..proposal };
     let proposals = [
         sent_by(ROOT, &[], create(&token("ci", "one", 1), false)),
@@ -298,7 +292,7 @@ fn bytes_of_level_2_are_frozen() {
         frozen.extend([hex(&command), hex(&result)]);
     }
     frozen.extend(catalog.to_chunks().iter().map(|chunk| hex(chunk)));
-    expect_file!["../golden_level_2.txt"].assert_eq(&frozen.join("\n"));
+    assert_same_as_stored(include_str!("../golden_level_2.txt"), &frozen);
 }
 
 proptest! {
@@ -308,6 +302,6 @@ proptest! {
         let mut damaged = encode_proposal(&proposal)[envelope::HEADER_BYTES..].to_vec();
         let at = flip.index(damaged.len());
         damaged[at] ^= 1 << bit;
-        let _ = decode_proposal(&envelope::seal_bytes(Kind::COMMAND, 3, &damaged));
+        let _ = decode_proposal(&envelope::seal_bytes(Kind::COMMAND, 11, &damaged));
     }
 }

@@ -1,4 +1,4 @@
-//! Tests of what feature level 10 adds.
+//! Tests of retiring instances, and of the orders for the slots of supervisors.
 
 use expect_test::expect_file;
 use flux_records::{
@@ -6,7 +6,7 @@ use flux_records::{
     slot::{CLAIM_KEY, SlotLabel},
 };
 
-use super::{level_3::restarted, *};
+use super::{foreign::restarted, *};
 use crate::{
     deploys::{Phase as DeployPhase, Routing, Versions},
     tables::{RowWrite, Table},
@@ -22,7 +22,7 @@ impl Site {
     fn after(script: &str) -> Site {
         let label = SlotLabel { supervisor: 1, slot: 0, run: 1, status: "up", weight: 100 };
         let mut site = Site { catalog: Catalog::default(), label };
-        site.apply(Command::SetFeatureLevel { level: LEVEL_10 });
+        site.apply(Command::SetFeatureLevel { level: FEATURE_LEVEL });
         for line in script.split("; ") {
             match line {
                 "reboot" => site.label.run += 1,

@@ -1,9 +1,7 @@
 //! Tests of the key store. Every step also checks the encodings, the events and the timers.
 
-use expect_test::expect_file;
-
 use super::{
-    level_3::{consul, new_check, register, restarted, set_health},
+    foreign::{consul, new_check, register, restarted, set_health},
     *,
 };
 use crate::keys::*;
@@ -366,7 +364,7 @@ fn new_cluster_waits_and_then_fences_above_the_old_one() {
 }
 
 #[test]
-fn bytes_of_level_7_are_frozen() {
+fn stored_bytes_of_level_7_are_read() {
     let mut world = World::new();
     let actions = [
         Action::Get { required: true },
@@ -396,7 +394,7 @@ fn bytes_of_level_7_are_frozen() {
     world.run_as("app", Some(1), txn([put("q", 1, None)]));
     world.encoded.extend(restarted(&world.catalog).chunks());
     let frozen: Vec<String> = world.encoded.iter().map(|bytes| hex(bytes)).collect();
-    expect_file!["../golden_level_7.txt"].assert_eq(&frozen.join("\n"));
+    assert_same_as_stored(include_str!("../golden_level_7.txt"), &frozen);
 }
 
 #[test]
@@ -427,7 +425,7 @@ fn remaining_time_lasts_until_its_removal_or_the_end_of_its_timer() {
     world.run(set(7, &[session], None));
     let items = world.catalog.keys().encode_items();
     let frozen = Vec::from_iter(world.encoded.iter().cloned().chain(items).map(|bytes| hex(&bytes)));
-    expect_file!["../golden_remaining_times.txt"].assert_eq(&frozen.join("\n"));
+    assert_same_as_stored(include_str!("../golden_remaining_times.txt"), &frozen);
     assert_eq!(recorded(&world), [None, Some(900), None, Some(900)]);
     world.run(KeyCommand::Expire { term: 7, timers: vec![other] });
     world.pass_delays();

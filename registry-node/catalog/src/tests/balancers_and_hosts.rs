@@ -1,12 +1,11 @@
-//! Tests of what feature level 9 adds.
+//! Tests of the places and phases of balancers, and of the drains of hosts.
 
-use expect_test::expect_file;
 use flux_records::{
     SUPERVISOR_KEY,
     drain::{DrainState, HostDrain, MAINTENANCE_KEY},
 };
 
-use super::{level_3::restarted, *};
+use super::{foreign::restarted, *};
 use crate::tables::{RowWrite, Table};
 
 fn apply(catalog: &mut Catalog, command: Command) -> Applied {
@@ -121,7 +120,7 @@ fn host_has_one_stopped_balancer_until_the_next_joins() {
 }
 
 #[test]
-fn bytes_of_level_9_are_frozen() {
+fn stored_bytes_of_level_9_are_read() {
     let mut catalog = Catalog::default();
     let mut frozen = Vec::new();
     catalog.apply(7, &parse("level 9"));
@@ -139,5 +138,5 @@ fn bytes_of_level_9_are_frozen() {
         frozen.push(hex(&bytes));
     }
     frozen.extend(restarted(&catalog).to_chunks().iter().map(|chunk| hex(chunk)));
-    expect_file!["../golden_level_9.txt"].assert_eq(&frozen.join("\n"));
+    assert_same_as_stored(include_str!("../golden_level_9.txt"), &frozen);
 }

@@ -1,19 +1,11 @@
-//! What drains need for the nodes and supervisors of 0.1.4 and earlier, which take a drain for an ordinary maintenance.
+//! Converts and replays what the nodes and supervisors of 0.1.4 and earlier have stored during the drain of a host. They took
+//! it for an ordinary maintenance.
 
 use std::sync::Arc;
 
 use flux_records::{FOLLOWER_KEY, SUPERVISOR_KEY, drain::HostDrain};
 
 use crate::{Catalog, Event, Provenance, Record, Spec, Status};
-
-/// Returns whether such a supervisor registers `spec` in the maintenance that it has seen during a drain. A newer one names
-/// the owner of a maintenance.
-pub(super) fn repeats_drain(spec: &Spec, mut drains: impl Iterator<Item = HostDrain>) -> bool {
-    spec.status == Status::Maintenance
-        && spec.maintenance_owner().is_none()
-        && [SUPERVISOR_KEY, FOLLOWER_KEY].iter().any(|key| spec.metadata.get(key).is_some())
-        && drains.any(|drain| holds(&drain, spec))
-}
 
 /// Returns whether `drain` may be the cause of a maintenance of `spec`.
 fn holds(drain: &HostDrain, spec: &Spec) -> bool {
@@ -22,8 +14,17 @@ fn holds(drain: &HostDrain, spec: &Spec) -> bool {
 }
 
 impl Catalog {
+    /// Returns whether such a supervisor registers `spec` in the maintenance that it has seen during a drain. A newer one
+    /// names the owner of a maintenance.
+    pub(crate) fn repeats_drain(&self, spec: &Spec) -> bool {
+        spec.status == Status::Maintenance
+            && spec.maintenance_owner().is_none()
+            && [SUPERVISOR_KEY, FOLLOWER_KEY].iter().any(|key| spec.metadata.get(key).is_some())
+            && self.host_drains().any(|drain| holds(&drain, spec))
+    }
+
     /// Converts the drains that are in progress when the cluster reaches level 9.
-    pub(crate) fn convert_host_drains(&mut self, cause: &Provenance) -> Vec<Event> {
+    pub(super) fn convert_host_drains(&mut self, cause: &Provenance) -> Vec<Event> {
         let drains = Vec::from_iter(self.host_drains());
         let is_of_drain = |record: &&Arc<Record>| {
             record.spec.status == Status::Maintenance && drains.iter().any(|drain| holds(drain, &record.spec))

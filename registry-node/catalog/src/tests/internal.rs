@@ -1,11 +1,9 @@
-//! Tests of what feature level 6 adds.
+//! Tests of internal services and request limits.
 
-use expect_test::expect_file;
-
-use super::{level_3::restarted, *};
+use super::{foreign::restarted, *};
 
 #[test]
-fn bytes_of_level_6_are_frozen() {
+fn stored_bytes_of_level_6_are_read() {
     let (mut catalog, mut frozen) = (Catalog::default(), Vec::new());
     catalog.apply(7, &parse("level 6"));
     let pay = ServiceName::new("pay").expect("valid");
@@ -23,5 +21,5 @@ fn bytes_of_level_6_are_frozen() {
     let catalog = restarted(&catalog);
     assert_eq!(catalog.settings().get(&pay).map(|it| (it.internal, it.max_requests)), Some((true, 8)));
     frozen.extend(catalog.to_chunks().iter().map(|chunk| hex(chunk)));
-    expect_file!["../golden_level_6.txt"].assert_eq(&frozen.join("\n"));
+    assert_same_as_stored(include_str!("../golden_level_6.txt"), &frozen);
 }
