@@ -1,16 +1,15 @@
 //! A node's database. With the sled log store, sled holds everything. With the journal log store, a journal holds the
 //! log and the metadata, and sled holds the snapshots.
 //!
-//! A database of format 1 or 2 is migrated to the journal when it is opened. The migration can be interrupted at any
-//! step:
+//! The creation of a journal can be interrupted at any step:
 //!
 //! | `journal.new` | format marker in sled | `journal` | action at the next startup |
 //! |---|---|---|---|
-//! | absent or incomplete | older or absent | absent | restart the copy from sled |
+//! | absent or incomplete | absent | absent | create it again |
 //! | complete | 3 | absent | rename it to `journal` |
 //! | absent | 3 | present | read the journal |
 //!
-//! The format marker stays in sled, because an older binary reads it there and then refuses the directory.
+//! The marker in sled tells a journal that is lost from one that was never created.
 
 use std::{
     fs::{self, File},
@@ -52,7 +51,7 @@ pub struct Database {
 
 impl Database {
     /// Opens or creates the database in `dir`. Returns [`io::ErrorKind::InvalidData`] if it is damaged. A database whose
-    /// format marker names the sled log store is never migrated, whatever `kind` is.
+    /// format marker names the sled log store gets no journal, whatever `kind` is.
     pub fn open(dir: &Path, kind: StoreKind, damage: Damage) -> io::Result<Self> {
         defragment::remove_copy(dir)?;
         let mut sled = Sled::open(dir)?;
@@ -60,9 +59,12 @@ impl Database {
         if let Some(newer) = format.filter(|format| *format > FORMAT) {
             return Err(io::Error::other(Newer(newer)));
         }
+        if let Some(older) = format.filter(|format| *format < StoreKind::Journal.format()) {
+            return Err(invalid_data(format!("the format marker is {older}, which no release has written")));
+        }
         let journal = match kind == StoreKind::Sled || format == Some(StoreKind::Sled.format()) {
             true => None,
-            false => Some(open_journal(dir, &mut sled, format, damage)?),
+            false => Some(open_journal(dir, &mut sled, format.is_some(), damage)?),
         };
         Ok(Self {
             dir: dir.into(),
@@ -88,64 +90,38 @@ impl Database {
     }
 }
 
-/// Opens the journal, after creating it from sled's contents if `format` is older than the journal's.
-fn open_journal(dir: &Path, sled: &mut Sled, format: Option<u32>, damage: Damage) -> io::Result<Journal> {
-    let migrated = format == Some(StoreKind::Journal.format());
+/// Opens the journal, after creating it unless sled has the format marker.
+fn open_journal(dir: &Path, sled: &mut Sled, is_marked: bool, damage: Damage) -> io::Result<Journal> {
     let (journal, unfinished) = (dir.join(JOURNAL), dir.join("journal.new"));
     if !journal.try_exists()? {
-        if !migrated {
-            migrate(sled, &unfinished)?;
+        if !is_marked {
+            create_journal(sled, &unfinished)?;
         }
         fs::rename(unfinished, &journal).map_err(|error| match error.kind() {
             io::ErrorKind::NotFound => invalid_data("the journal is missing".into()),
             _ => error,
         })?;
         File::open(dir)?.sync_all()?;
-    } else if !migrated && damage == Damage::Refused {
+    } else if !is_marked && damage == Damage::Refused {
         return Err(invalid_data("the journal exists, but sled has lost its data".into()));
     }
     Journal::open(&journal, damage)
 }
 
-/// Copies the log and the metadata from sled to a new journal. Updating the format marker commits the copy.
-fn migrate(sled: &mut Sled, unfinished: &Path) -> io::Result<()> {
+/// Creates an empty journal. Writing the format marker commits it.
+fn create_journal(sled: &mut Sled, unfinished: &Path) -> io::Result<()> {
     if unfinished.try_exists()? {
         fs::remove_dir_all(unfinished)?;
     }
-    let mut journal = Journal::open(unfinished, Damage::Refused)?;
-    for tree in [Tree::Log, Tree::Meta] {
-        for pair in sled.scan(tree, &[]) {
-            let (key, value) = pair?;
-            journal.put(tree, &key, &value)?;
-        }
-    }
-    journal.sync()?;
+    Journal::open(unfinished, Damage::Refused)?.sync()?;
     sled.put(Tree::Meta, FORMAT_KEY, &seal(&StoreKind::Journal.format()))?;
     sled.sync()
-}
-
-/// Removes the migrated keys from sled.
-fn remove_migrated(sled: &mut Sled) -> io::Result<()> {
-    for tree in [Tree::Log, Tree::Meta] {
-        let keys: io::Result<Vec<_>> = sled.scan(tree, &[]).map(|pair| Ok(pair?.0)).collect();
-        for key in keys?.iter().filter(|key| *key != FORMAT_KEY) {
-            sled.remove(tree, key)?;
-        }
-    }
-    Ok(())
 }
 
 impl Disk for Database {
     fn put(&mut self, tree: Tree, key: &[u8], value: &[u8]) -> io::Result<()> {
         match &mut self.journal {
-            Some(journal) if tree != Tree::Snapshot => {
-                if key == FORMAT_KEY {
-                    // The migrated data has been verified, so sled's copy is no longer needed.
-                    self.unsynced = true;
-                    remove_migrated(self.sled.as_mut().expect(OPEN))?;
-                }
-                journal.put(tree, key, value)
-            }
+            Some(journal) if tree != Tree::Snapshot => journal.put(tree, key, value),
             _ => {
                 self.unsynced = true;
                 self.sled.as_mut().expect(OPEN).put(tree, key, value)

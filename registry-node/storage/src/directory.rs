@@ -12,7 +12,7 @@ use failpoints::Bug;
 
 use super::{
     Error, StoreKind,
-    database::{Database, JOURNAL},
+    database::Database,
     disk::{Backend, in_use, inject_io_error, make_private},
     journal::Damage,
     manifest::Manifest,
@@ -45,21 +45,14 @@ impl Directory {
                 return Err(Error::OtherLogStore { dir: dir.into(), recorded, requested });
             }
             (Some(kind), _) | (None, Some(kind)) => kind,
-            // A database without a manifest has format 1, or else recovery refuses it.
-            (None, None) if directory.has_database().map_err(io)? => StoreKind::Journal,
             (None, None) => StoreKind::default(),
         };
         Ok(Self { kind, ..directory })
     }
 
-    /// The log store that the manifest names. A journal is created before its manifest, so it counts as well.
+    /// The log store that the manifest names. Recovery reports a manifest that is missing or unreadable.
     fn recorded_kind(&self) -> io::Result<Option<StoreKind>> {
-        match self.read_manifest()?.map(|bytes| Manifest::read(&bytes)) {
-            Some(Ok(manifest)) => Ok(Some(manifest.kind)),
-            // Recovery reports the unreadable manifest.
-            Some(Err(_)) => Ok(None),
-            None => Ok(self.dir.join(DATABASE).join(JOURNAL).try_exists()?.then_some(StoreKind::Journal)),
-        }
+        Ok(self.read_manifest()?.and_then(|bytes| Manifest::read(&bytes).ok()).map(|manifest| manifest.kind))
     }
 
     fn lock(dir: &Path) -> io::Result<Self> {

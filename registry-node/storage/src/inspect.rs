@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use super::{
     FORMAT, Purged, Slot, Snapshot, StoreKind,
-    database::Database,
+    database::{Database, JOURNAL},
     directory::{DATABASE, MANIFEST_FILE},
     disk::{Disk, RELEASE_POLL, RELEASE_WITHIN, Tree, catch_panic, make_private},
     frame::{self, Frame},
@@ -23,8 +23,6 @@ use super::{
     schema::{FORMAT_KEY, PURGED_KEY, SNAPSHOT_KEY, SnapshotPointer, VersionedVote, crc_of, unseal},
 };
 
-/// The key of the unnumbered vote in format 1.
-const VOTE_1_KEY: &[u8] = b"vote";
 /// The files that a running node holds a lock on.
 const LOCKED: [&str; 2] = ["lock", "sled/db"];
 
@@ -163,7 +161,8 @@ impl Inspection {
         make_private(copy.path())?;
         let copy = copy.path().join(DATABASE);
         copy_all(&dir.join(DATABASE), &copy)?;
-        let kind = self.log_store.unwrap_or(StoreKind::Journal);
+        let found = if copy.join(JOURNAL).try_exists()? { StoreKind::Journal } else { StoreKind::Sled };
+        let kind = self.log_store.unwrap_or(found);
         match catch_panic(|| Database::open(&copy, kind, damage)) {
             Ok(disk) => {
                 self.log_store = Some(disk.kind());
@@ -174,7 +173,7 @@ impl Inspection {
         Ok(())
     }
 
-    /// Reads the manifest. A directory of format 1 has none.
+    /// Reads the manifest.
     fn read_manifest(&mut self, dir: &Path) -> io::Result<ManifestState> {
         let bytes = match fs::read(dir.join(MANIFEST_FILE)) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(ManifestState::Missing),
@@ -227,7 +226,7 @@ impl Inspection {
         };
         let ends = self.take_log(disk, manifest_state.claimed());
         self.take_snapshot(disk);
-        if matches!(manifest_state, ManifestState::Missing) && self.format.is_some_and(|format| format > 1) {
+        if matches!(manifest_state, ManifestState::Missing) {
             self.add_corruption(MANIFEST_FILE, "the manifest is missing, so the database cannot be verified");
         }
         self.check_manifest(manifest_state, versioned_vote, &ends);
@@ -235,10 +234,7 @@ impl Inspection {
 
     /// Reads the vote and returns its sequence number.
     fn take_vote(&mut self, disk: &impl Disk) -> Option<u64> {
-        let Some(bytes) = self.meta(disk, Slot::Vote.key()) else {
-            self.vote = self.meta(disk, VOTE_1_KEY);
-            return self.vote.as_ref().map(|_| 1);
-        };
+        let bytes = self.meta(disk, Slot::Vote.key())?;
         match unseal::<VersionedVote>(&bytes) {
             Ok(VersionedVote { number, vote }) => {
                 self.vote = Some(vote);

@@ -59,8 +59,7 @@ pub use self::{
     space::{Full, Space},
 };
 
-/// The highest directory format that this binary reads. Format 1 has no manifest and unnumbered votes, and format 2
-/// does not record a log store. See [`StoreKind::format`] for the formats that this binary writes.
+/// The highest directory format that this binary reads. [`StoreKind::format`] has the format of each log store.
 pub const FORMAT: u32 = StoreKind::Sled.format();
 
 /// Capacity of the writer's job queue. Callers wait when it is full.

@@ -7,16 +7,14 @@
 //! | other database damage, with an intact manifest and other voters | database set aside, node quarantined |
 //! | the same with one unreadable manifest slot, or without other voters | error |
 //! | manifest unreadable, missing, from another node or from a newer binary | error |
-//!
-//! A directory of format 1 has no manifest. Its whole log must be intact, and a manifest is then created.
 
 use std::{io, path::Path};
 
 use bytes::Bytes;
-use tracing::{error, info, warn};
+use tracing::{error, warn};
 
 use super::{
-    Error, FORMAT, Purged, Quarantine, Recovered, Slot, Snapshot, StoreKind,
+    Error, FORMAT, Purged, Quarantine, Recovered, Slot, Snapshot,
     database::Newer,
     directory::{DATABASE, MANIFEST_FILE},
     disk::{Backend, Disk, Tree, catch_panic},
@@ -29,8 +27,6 @@ use super::{
 /// The maximum number of databases set aside. Each can be as large as the whole store, and only an operator removes
 /// them.
 const ASIDE_MAX: u32 = 4;
-/// The key of the unnumbered vote in format 1.
-const VOTE_1_KEY: &[u8] = b"vote";
 
 /// The caller's consistency check of the recovered state. The error describes the problem.
 pub type Verifier<'a> = &'a dyn Fn(&Recovered) -> Result<(), String>;
@@ -66,7 +62,7 @@ struct Recovery<'a, M> {
     verifier: Verifier<'a>,
 }
 
-/// Opens the store. Creates, migrates or replaces the database as needed.
+/// Opens the store. Creates or replaces the database as needed.
 pub(super) fn open<M: Backend>(
     backend: M,
     dir: &Path,
@@ -109,41 +105,16 @@ impl<M: Backend> Recovery<'_, M> {
         }
     }
 
-    /// Opens a new directory or one of format 1.
+    /// Creates a new store. The manifest comes first, so a database without one has lost it.
     fn without_manifest(mut self) -> Result<(Writer<M>, Recovered), Error> {
+        if self.backend.has_database().map_err(|e| self.io(e))? {
+            let what = "the manifest is missing, so the database cannot be verified";
+            return Err(self.damaged(MANIFEST_FILE, what.into()));
+        }
         let kind = self.backend.kind();
-        if kind == StoreKind::Sled && !self.backend.has_database().map_err(|e| self.io(e))? {
-            // Record the store first. After a crash, a sled database without a manifest would count as format 1.
-            let manifest =
-                Manifest::create(kind, Record::default(), &mut self.backend).map_err(|e| self.io(e))?;
-            return self.open_with_manifest(manifest);
-        }
-        let found = catch_panic(|| {
-            let disk = self.backend.open()?;
-            let format = read_format(&disk)?;
-            Ok((disk, format))
-        });
-        let (disk, format) = found.map_err(|e| self.refused(e.into()))?;
-        let opened = match format {
-            None | Some(1) => verify(&disk, &Record::default(), Strictness::Everything, self.verifier),
-            Some(found) if found > FORMAT => Err(OpenError::Newer(found)),
-            Some(_) => {
-                let what = "the manifest is missing, so the database cannot be verified";
-                return Err(self.damaged(MANIFEST_FILE, what.into()));
-            }
-        };
-        let found = opened.map_err(|error| self.refused(error))?;
-        let mut record = Record { log: vec![found.contents.durable_end()], ..Record::default() };
-        record.snapshot = found.contents.snapshot_index.map_or(0, |index| index + 1);
-        record.identity.clone_from(&found.recovered.identity);
-        if let Some(versioned_vote) = &found.versioned_vote {
-            (record.votes, record.vote) = (versioned_vote.number, Some(versioned_vote.vote.clone()));
-        }
-        // Data in format 1 may never have been synced.
-        let mut disk = disk;
-        disk.sync().map_err(|e| self.io(e))?;
-        let manifest = Manifest::create(kind, record, &mut self.backend).map_err(|e| self.io(e))?;
-        self.finished(manifest, disk, found)
+        let manifest =
+            Manifest::create(kind, Record::default(), &mut self.backend).map_err(|e| self.io(e))?;
+        self.open_with_manifest(manifest)
     }
 
     /// Opens the database and verifies it against the manifest. This is the normal path.
@@ -153,7 +124,7 @@ impl<M: Backend> Recovery<'_, M> {
                 return Ok(Err(OpenError::Damaged("the database is missing".into())));
             }
             let disk = self.backend.open()?;
-            Ok(verify(&disk, &manifest.record, Strictness::Claimed, self.verifier).map(|found| (disk, found)))
+            Ok(verify(&disk, &manifest.record, self.verifier).map(|found| (disk, found)))
         });
         match opened.map_err(OpenError::from).flatten() {
             Ok((disk, found)) => self.finished(manifest, disk, found),
@@ -162,19 +133,14 @@ impl<M: Backend> Recovery<'_, M> {
         }
     }
 
-    /// Cleans up after a crash and upgrades the format.
+    /// Cleans up after a crash, and gives a new database its format marker.
     fn finished(
         mut self,
         mut manifest: Manifest,
         mut disk: M::Disk,
         found: Verified,
     ) -> Result<(Writer<M>, Recovered), Error> {
-        let Verified { contents, versioned_vote, mut recovered, leftover, format } = found;
-        let current = manifest.kind.format();
-        let outdated = format.is_none_or(|format| format < current);
-        if let Some(old) = format.filter(|_| outdated) {
-            info!(dir = %self.dir.display(), "the store has format {old}: migrating it to {current}");
-        }
+        let Verified { contents, versioned_vote, mut recovered, leftover, is_new } = found;
         let tidied = catch_panic(|| {
             // Remove frames from both ends inwards, so that a crash leaves no gap.
             for key in leftover.purged.iter().chain(leftover.torn.iter().rev()) {
@@ -182,17 +148,11 @@ impl<M: Backend> Recovery<'_, M> {
             }
             // A crash between chunks and pointer leaves chunks that the next generation would be mixed with.
             drop_old_chunks(&mut disk, contents.snapshot_generation)?;
-            if outdated {
-                if let Some(versioned_vote) = &versioned_vote {
-                    disk.put(Tree::Meta, Slot::Vote.key(), &seal(versioned_vote))?;
-                }
-                disk.put(Tree::Meta, FORMAT_KEY, &seal(&current))?;
+            if is_new {
+                disk.put(Tree::Meta, FORMAT_KEY, &seal(&manifest.kind.format()))?;
             }
-            if !leftover.torn.is_empty() || outdated {
+            if !leftover.torn.is_empty() || is_new {
                 disk.sync()?;
-            }
-            if outdated && format.is_some() {
-                disk.remove(Tree::Meta, VOTE_1_KEY)?;
             }
             // The database is ahead of the manifest if a crash came between its fsync and the manifest update.
             if let Some(versioned_vote) = versioned_vote {
@@ -295,15 +255,6 @@ fn quarantine(record: &Record) -> Option<Quarantine> {
     }
 }
 
-/// How much of the log must be intact.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Strictness {
-    /// The whole log. Without a manifest, unacknowledged frames cannot be identified.
-    Everything,
-    /// The part that the manifest records as durable.
-    Claimed,
-}
-
 /// Keys of the frames to remove, in order.
 #[derive(Default)]
 struct Leftover {
@@ -317,16 +268,12 @@ struct Verified {
     versioned_vote: Option<VersionedVote>,
     recovered: Recovered,
     leftover: Leftover,
-    format: Option<u32>,
+    /// Whether the database is empty and has no format marker yet.
+    is_new: bool,
 }
 
 /// Reads all of the database and compares it with `record`. Changes nothing.
-fn verify(
-    disk: &impl Disk,
-    record: &Record,
-    strictness: Strictness,
-    verifier: Verifier<'_>,
-) -> Result<Verified, OpenError> {
+fn verify(disk: &impl Disk, record: &Record, verifier: Verifier<'_>) -> Result<Verified, OpenError> {
     let damaged = |what: String| OpenError::Damaged(what);
     let format = read_format(disk)?;
     if let Some(found) = format.filter(|found| *found > FORMAT) {
@@ -339,7 +286,7 @@ fn verify(
         (Some(ours), Some(theirs)) if ours != theirs => return Err(OpenError::Foreign),
         _ => {}
     }
-    let versioned_vote = read_vote(disk)?;
+    let versioned_vote: Option<VersionedVote> = get(disk, Slot::Vote.key(), "invalid vote")?;
     let number = versioned_vote.as_ref().map_or(0, |versioned_vote| versioned_vote.number);
     if number < record.votes
         || (number == record.votes && versioned_vote.as_ref().map(|b| &b.vote) != record.vote.as_ref())
@@ -349,10 +296,7 @@ fn verify(
             record.votes
         )));
     }
-    let claimed = match strictness {
-        Strictness::Everything => u64::MAX,
-        Strictness::Claimed => record.log.iter().map(|claim| claim.next).min().unwrap_or(0),
-    };
+    let claimed = record.log.iter().map(|claim| claim.next).min().unwrap_or(0);
     let (mut contents, leftover) = verify_log(disk, purged.as_ref(), claimed)?.map_err(damaged)?;
     let as_claimed = |claim: &DurableEnd| {
         claim.next <= contents.begin
@@ -394,7 +338,7 @@ fn verify(
         quarantine: None,
     };
     verifier(&recovered).map_err(damaged)?;
-    Ok(Verified { contents, versioned_vote, recovered, leftover, format })
+    Ok(Verified { contents, versioned_vote, recovered, leftover, is_new: format.is_none() })
 }
 
 fn get<T: serde::de::DeserializeOwned>(
@@ -404,13 +348,6 @@ fn get<T: serde::de::DeserializeOwned>(
 ) -> Result<Option<T>, OpenError> {
     let value = disk.get(Tree::Meta, key)?.map(|bytes| unseal(&bytes)).transpose();
     value.map_err(|error| OpenError::Damaged(format!("{what}: {error}")))
-}
-
-/// Reads the numbered vote, or else the unnumbered vote of format 1.
-fn read_vote(disk: &impl Disk) -> Result<Option<VersionedVote>, OpenError> {
-    let versioned_vote = get(disk, Slot::Vote.key(), "invalid vote")?;
-    let old = || Ok(disk.get(Tree::Meta, VOTE_1_KEY)?.map(|vote| VersionedVote { number: 1, vote }));
-    versioned_vote.map_or_else(old, |versioned_vote| Ok(Some(versioned_vote)))
 }
 
 /// Checks each frame, the checksum chain and the order. Returns the log's contents and the frames to remove: those left

@@ -425,7 +425,7 @@ fn missing_first_or_middle_frame_is_rejected() {
 
 #[test]
 fn a_newer_format_is_refused() {
-    let mut disk = Memory::default();
+    let mut disk = run(used()).killed();
     disk.put(Tree::Meta, b"format", &crate::schema::seal(&(FORMAT + 1))).expect("put");
     let error = open(&disk).expect_err("newer").to_string();
     assert!(error.contains("format 5") && error.contains("newer binary"), "{error}");
@@ -779,64 +779,38 @@ fn torn_frames_after_durable_end_are_dropped() {
     });
 }
 
-/// Up to format 2, sled held everything. The data reaches the journal wherever the migration is interrupted, and sled
-/// keeps the format marker that makes an older binary refuse the directory.
 #[test]
-fn interrupted_migration_from_sled_resumes() {
-    type Completion = fn(&Path);
-    let cases: [(&str, Completion); 5] = [
+fn interrupted_creation_of_a_journal_resumes() {
+    type Progress = fn(&Path);
+    let cases: [(&str, Progress); 3] = [
         ("before it began", |_| ()),
-        ("while it copied", |sled| {
-            let mut journal = Journal::open(&sled.join("journal.new"), Damage::Refused).expect("created");
-            journal.put(Tree::Log, &[9; 8], b"half").and_then(|()| journal.sync()).expect("written");
+        ("before the format marker", |sled| {
+            drop(Sled::open(sled).expect("created"));
+            Journal::open(&sled.join("journal.new"), Damage::Refused).expect("created");
         }),
         ("before the rename", |sled| {
-            drop(Database::open(sled, StoreKind::Journal, Damage::Refused).expect("migrated"));
+            drop(Database::open(sled, StoreKind::Journal, Damage::Refused).expect("created"));
             std::fs::rename(sled.join("journal"), sled.join("journal.new")).expect("exists");
         }),
-        ("before anything was verified", |sled| {
-            drop(Database::open(sled, StoreKind::Journal, Damage::Refused).expect("migrated"))
-        }),
-        ("while sled was cleared", |sled| {
-            let mut database = Database::open(sled, StoreKind::Journal, Damage::Refused).expect("migrated");
-            database
-                .put(Tree::Meta, b"format", &crate::schema::seal(&StoreKind::Journal.format()))
-                .expect("written");
-            // Not synced, so the journal does not contain the new format marker.
-        }),
     ];
-    let mark = |sled: &Path| {
-        let sled = retry_open(|| Sled::open(sled));
-        let keys = |tree| sled.scan(tree, &[]).map(|pair| pair.expect("readable").0).collect::<Vec<_>>();
-        let old = keys(Tree::Log).len() + keys(Tree::Meta).len();
-        (old, sled.get(Tree::Meta, b"format").expect("readable"))
-    };
-    let formats: [(u32, Completion); 2] =
-        [(1, |dir| format_1(&mut Sled::open(&dir.join("sled")).expect("created"))), (2, format_2)];
-    for ((when, interrupted), (format, written)) in
-        cases.into_iter().flat_map(|case| formats.map(|format| (case, format)))
-    {
-        let when = format!("format {format}, {when}");
+    for (when, interrupted) in cases {
         let dir = tempfile::tempdir().expect("tempdir");
-        let sled = dir.path().join("sled");
-        written(dir.path());
-        assert_eq!(mark(&sled), (6, Some(crate::schema::seal(&format))), "{when}");
+        let mut directory = Directory::open(dir.path(), None).expect("lock directory");
+        Manifest::create(StoreKind::Journal, Record::default(), &mut directory).expect("created");
+        drop(directory);
+        interrupted(&dir.path().join("sled"));
         retry_open(|| super::hold(dir.path()));
-        interrupted(&sled);
-        retry_open(|| super::hold(dir.path()));
-        for _ in 0..2 {
+        for log in [0..0, 0..3] {
             let open =
                 || Store::open(dir.path(), &|_| Ok(()), Arc::new(NoMetrics), |error| panic!("{error}"));
             let (store, found) = retry_open(open);
-            assert_eq!((found.log, found.vote.as_deref()), (0..30, Some(&b"vote"[..])), "{when}");
             assert_eq!(
-                (found.identity.as_deref(), found.committed.as_deref()),
-                (Some(&b"us"[..]), Some(&b"29"[..]))
+                (store.kind(), &found.log, found.quarantine),
+                (StoreKind::Journal, &log, None),
+                "{when}"
             );
-            let read = run(store.read(0..30)).expect("readable");
-            assert_eq!(read, (0..30).map(entry).collect::<Vec<_>>(), "{when}");
+            run(append(&store, log.end..log.end + 3)).expect("appended");
         }
-        assert_eq!(mark(&sled), (1, Some(crate::schema::seal(&StoreKind::Journal.format()))), "{when}");
     }
 }
 
@@ -868,74 +842,4 @@ fn retry_open<T, E: std::fmt::Debug>(mut open: impl FnMut() -> Result<T, E>) -> 
         }
         std::thread::yield_now();
     }
-}
-
-/// Writes a store in format 1: no manifest and an unnumbered vote.
-fn format_1(disk: &mut impl Disk) {
-    disk.put(Tree::Meta, b"vote", b"vote").expect("put");
-    write_log_and_metadata(disk, 1);
-}
-
-/// Writes a store in format 2: a numbered vote, all data in sled, and a matching manifest.
-fn format_2(dir: &Path) {
-    let mut sled = Sled::open(&dir.join("sled")).expect("created");
-    let versioned_vote = VersionedVote { number: 3, vote: b"vote".to_vec() };
-    sled.put(Tree::Meta, b"ballot", &crate::schema::seal(&versioned_vote)).expect("put");
-    let crc = write_log_and_metadata(&mut sled, 2);
-    let record = Record {
-        log: vec![DurableEnd { next: 30, crc }],
-        votes: versioned_vote.number,
-        vote: Some(versioned_vote.vote),
-        identity: Some(b"us".to_vec()),
-        ..Record::default()
-    };
-    let mut directory = Directory::open(dir, None).expect("lock directory");
-    Manifest::create(StoreKind::Journal, record, &mut directory).expect("created");
-}
-
-/// Writes the data common to both formats. Returns the checksum of the last frame.
-fn write_log_and_metadata(disk: &mut impl Disk, format: u32) -> u32 {
-    let entries: Vec<Bytes> = (0..30).map(entry).collect();
-    let (first, crc) = frame::encode(0, 0, &entries[..20]);
-    disk.put(Tree::Log, &0u64.to_be_bytes(), &first).expect("put");
-    let (second, crc) = frame::encode(20, crc, &entries[20..]);
-    disk.put(Tree::Log, &20u64.to_be_bytes(), &second).expect("put");
-    disk.put(Tree::Meta, b"format", &crate::schema::seal(&format)).expect("put");
-    disk.put(Tree::Meta, b"identity", b"us").expect("put");
-    disk.put(Tree::Meta, b"committed", b"29").expect("put");
-    disk.sync().expect("synced");
-    crc
-}
-
-#[test]
-fn format_1_is_migrated_once() {
-    run(async {
-        let expected = Recovered {
-            vote: Some(b"vote".to_vec()),
-            committed: Some(b"29".to_vec()),
-            identity: Some(b"us".to_vec()),
-            log: 0..30,
-            ..Recovered::default()
-        };
-        let mut disk = Memory::default();
-        format_1(&mut disk);
-        let (store, found) = open(&disk).expect("migrated");
-        assert_eq!(found, expected);
-        store.put(Slot::Vote, b"later".to_vec()).await.expect("stored");
-        let disk = disk.killed();
-        let (store, found) = open(&disk).expect("open");
-        assert_eq!(found, Recovered { vote: Some(b"later".to_vec()), ..expected.clone() });
-        assert_eq!(store.read(0..30).await.expect("readable"), (0..30).map(entry).collect::<Vec<_>>());
-        disk.edit_manifest(|manifest| *manifest = None);
-        open(&disk.killed()).expect_err("a migrated store requires a manifest");
-    });
-}
-
-#[test]
-fn damage_in_format_1_is_refused() {
-    let mut disk = Memory::default();
-    format_1(&mut disk);
-    disk.edit(Tree::Log, |frame| frame[40] ^= 1);
-    let error = open(&disk).expect_err("without a manifest, all frames must be intact").to_string();
-    assert!(error.contains("frame 20 is damaged") && error.contains("--join"), "{error}");
 }

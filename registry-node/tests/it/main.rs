@@ -12,7 +12,6 @@ mod data_directory;
 mod describe;
 mod exit_codes;
 mod fixtures;
-mod format1;
 mod maintenance;
 mod malformed;
 mod mistakes;

@@ -15,7 +15,7 @@ use futures_util::future::BoxFuture;
 
 use super::{
     super::{Error, Purged, Recovered, Slot, Snapshot, Store, Tree},
-    append, entry, format_1, used,
+    append, entry, used,
 };
 use crate::{NoMetrics, memory::Memory};
 
@@ -151,19 +151,6 @@ fn scenarios() -> Vec<Scenario> {
             work: |store| Box::pin(async move { store.put(Slot::Identity, b"us".to_vec()).await }),
             begun: |found| found.log == (0..0) && found.vote.is_none(),
             done: |found| found.identity.as_deref() == Some(b"us"),
-        },
-        Scenario {
-            name: "migration",
-            base: || {
-                Box::pin(async {
-                    let mut disk = Memory::default();
-                    format_1(&mut disk);
-                    disk
-                })
-            },
-            work: |_| Box::pin(async { Ok(()) }),
-            begun: |found| found.log == (0..30) && found.vote.as_deref() == Some(b"vote"),
-            done: |found| found.identity.as_deref() == Some(b"us") && found.committed.is_some(),
         },
         Scenario {
             name: "repair",

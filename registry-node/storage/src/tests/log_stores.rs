@@ -85,9 +85,8 @@ fn directory_keeps_its_log_store() {
     }
 }
 
-/// Format 1 has no manifest either, and is migrated to the journal.
 #[test]
-fn sled_directory_without_its_manifest_is_refused_and_not_migrated() {
+fn sled_directory_without_its_manifest_is_refused() {
     let dir = tempfile::tempdir().expect("tempdir");
     let dir = dir.path();
     write(dir, None);
