@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 
-/// The first byte of a row that continues in JSON. Such a row needs feature level 5.
+/// The first byte of a row that continues in JSON.
 pub const DEPLOYS_JSON: u8 = 2;
 
 /// Reads the recorded version from a service's row in the table `deploys`. In format 1, the row starts with the format,

@@ -1,7 +1,7 @@
 //! The hosts that `registryctl hosts drain` has taken out of service. Their rows are in [`Table::Pauses`](crate::Table),
 //! which every balancer follows and keeps on disk.
 //!
-//! From level 9, a drain leaves the instances' own statuses alone. The catalog shows those that are up as in maintenance,
+//! A drain leaves the instances' own statuses alone. The catalog shows those that are up as in maintenance,
 //! and marks them with [`MAINTENANCE_KEY`].
 
 use std::collections::BTreeSet;

@@ -16,7 +16,7 @@ pub const MARK_KEY: &str = "flux.internal";
 /// The metadata key of the history position at which a supervisor took its [`Mark`].
 pub const MARK_HISTORY_KEY: &str = "flux.internal-history";
 
-/// The header with which the SDK opens a watch. Releases without internal services lack it.
+/// The header with which the SDK opens a watch.
 pub const WATCHER_HEADER: &str = "flux-watcher";
 
 /// The value of that header that asks for marks.

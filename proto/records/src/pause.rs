@@ -56,7 +56,7 @@ impl Pause {
     pub const OF_DEPLOY: &'static [u8] = br#"{"deploy":true,"maxHoldMs":120000,"state":"paused"}"#;
 
     /// Follows a service's name in the key of a row that marks a *gap*: a host has stopped its copies, and is about to start
-    /// others. Only the requests that find no instance wait. Needs feature level 10, and older balancers ignore it.
+    /// others. Only the requests that find no instance wait.
     pub const GAP_SUFFIX: &'static str = "\tgap";
 
     /// Returns the value of the row, which is JSON with sorted keys. Rows are compared as bytes, so another order would

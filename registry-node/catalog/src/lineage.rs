@@ -18,10 +18,9 @@ use serde::{Deserialize, Serialize};
 
 pub use crate::types::lineage::LineageCommand;
 use crate::{
-    Catalog, Command, Outcome, Provenance,
+    Catalog, Command, Outcome, Provenance, Rule,
     hash::{chain, command_digest, item_hash, tag},
     keys::KeyBatch,
-    migrate::Rule,
 };
 
 /// The number of leaderships that a catalog remembers. An older position gets a reset.
@@ -67,7 +66,7 @@ pub enum Relation {
     Forgotten,
 }
 
-/// The history of a catalog, from feature level 8. Cheap to clone.
+/// The history of a catalog. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lineage {
     past: Arc<Past>,
@@ -126,7 +125,7 @@ impl fmt::Display for Position {
 }
 
 impl Lineage {
-    /// Returns the catalog's position, or `None` below feature level 8.
+    /// Returns the catalog's position, or `None` before it has counted a proposal.
     pub fn position(&self) -> Option<Position> {
         let last = self.past.leaderships.last()?;
         Some(Position { leadership: last.number, id: last.id, proposals: self.proposals })

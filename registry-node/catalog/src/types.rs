@@ -124,7 +124,7 @@ pub enum Status {
     Up,
     /// The instance finishes requests in flight and accepts no new ones.
     Draining,
-    /// An operator has taken the instance out of service. It stays registered. From feature level 1, only a change to
+    /// An operator has taken the instance out of service. It stays registered. Only a change to
     /// `Up` or a deregistration ends this status.
     Maintenance,
 }
@@ -139,7 +139,7 @@ pub struct Provenance {
     /// Unix time in milliseconds, from the clock of the node that received the request.
     pub at_ms: u64,
     /// The authenticated identity: a token's name, `root` or `anonymous`. Empty if authentication is off, and for the
-    /// registry's own changes. It must be empty below feature level 2.
+    /// registry's own changes.
     pub identity: CompactString,
 }
 

@@ -246,7 +246,7 @@ fn tokens_and_revocations_are_bounded() {
 /// The identity and the item that it belongs to can be in different chunks.
 #[test]
 fn identities_survive_a_snapshot_of_many_chunks() {
-    let (mut catalog, mut plain) = (at_level_2(), at_level_2());
+    let mut catalog = at_level_2();
     for number in 0..300 {
         let proposal = parse(&format!("register web/{number} #c{number}.1"));
         catalog.apply(7, &sent_by(["", "one", "other"][number % 3], &[], proposal));

@@ -123,7 +123,7 @@ pub enum Command {
         name: String,
     },
     /// Changes the result of a check. The outcome is [`Outcome::StatusSet`], or [`Refusal::NotFound`] for an unknown
-    /// instance or check. Below level 4, it changes nothing if the check already has this health.
+    /// instance or check.
     SetHealth {
         /// The term of the leader that judged the health.
         term: u64,
@@ -187,8 +187,8 @@ pub struct Proposal {
     pub cause: Arc<Provenance>,
     /// Set if the client requests deduplication of retries.
     pub origin: Option<Origin>,
-    /// Set if the caller may touch only some services or participants. It must be `None` below feature level 2. From
-    /// level 4, a registration with a guard is also refused if it has a [`Conflict`](crate::Conflict).
+    /// Set if the caller may touch only some services or participants. A registration with a guard
+    /// is also refused if it has a [`Conflict`](crate::Conflict).
     pub guard: Option<Guard>,
 }
 

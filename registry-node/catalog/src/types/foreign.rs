@@ -71,8 +71,7 @@ pub struct Check {
     pub kind: CheckKind,
     /// The last result.
     pub health: Health,
-    /// The last stored output, at most [`CHECK_OUTPUT_BYTES_MAX`] bytes. Below feature level 4, it changes only together
-    /// with `health`.
+    /// The last stored output, at most [`CHECK_OUTPUT_BYTES_MAX`] bytes.
     pub output: CompactString,
     /// If set, the leader removes the instance after the check has been critical for this long.
     pub remove_after_ms: Option<u64>,
@@ -100,7 +99,7 @@ pub enum CheckKind {
         tls_skip_verify: bool,
         /// The name to verify the certificate against. Empty means the URL's host.
         tls_server_name: CompactString,
-        /// Whether a redirect is the result of the probe, instead of being followed. Needs feature level 4 if set.
+        /// Whether a redirect is the result of the probe, instead of being followed.
         disable_redirects: bool,
         /// The time between two probes.
         interval_ms: u32,

@@ -50,7 +50,7 @@ pub struct Extension {
     pub problems: Vec<(Table, String, Option<Problem>)>,
     /// The attempts that it has counted. The tracker ignores them.
     pub traffic: Option<crate::traffic::Batch>,
-    /// Older nodes cannot read it, so it travels beside this type.
+    /// The encoding of this type is frozen, so it travels beside it.
     #[serde(skip)]
     pub details: Details,
 }

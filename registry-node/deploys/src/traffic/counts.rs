@@ -115,7 +115,7 @@ pub struct Counts {
     pub exempt: Tally,
     /// The time to the response head or to a timeout.
     pub latency: Histogram,
-    /// Present during a deploy. Older nodes read this struct, so it travels as [`Batch::observations`].
+    /// Present during a deploy. The encoding of this struct is frozen, so it travels as [`Batch::observations`].
     #[serde(skip)]
     pub observations: Option<Box<Observations>>,
 }

@@ -91,8 +91,7 @@ pub enum KeyCommand {
         /// The key.
         key: Key,
     },
-    /// Records the time that timers have left, so that the next leader need not start them again. It takes no revision,
-    /// and needs feature level 8.
+    /// Records the time that timers have left, so that the next leader need not start them again. It takes no revision.
     SetRemaining {
         /// The term of the leader that measured the times.
         term: u64,

@@ -97,7 +97,6 @@ async fn call(
     metadata::set_padding(request.metadata_mut(), padding);
     let Ok(Ok(response)) = timeout(limit, client.identify(request)).await else { return Err(NoResponse) };
     let pb::IdentifyResponse { node_id, cluster_id, .. } = response.get_ref();
-    // Nodes of earlier releases name themselves only here.
     if *node_id != id || *cluster_id != *node.settings().cluster_id {
         leave_wrong_node(node, id);
         return Err(NoResponse);

@@ -4,8 +4,8 @@
 //! election timeout after that. A follower here considers the leader *down* sooner, once both of these hold:
 //!
 //! - The leader has been silent for longer than its lease (see `leader_lease`), so an election is safe even if it is
-//!   running behind a firewall. A leader announces its lease when it opens an append stream. Older versions announce
-//!   none and rely on the full timeout, so they are never considered down.
+//!   running behind a firewall. A leader announces its lease when it opens an append stream. Until it has,
+//!   it is never considered down.
 //! - The leader's peer port has refused a connection since its last request.
 //!
 //! Such a follower grants pre-votes and votes, and runs a pre-vote round of its own, because openraft skips its round

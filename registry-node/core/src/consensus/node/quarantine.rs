@@ -58,8 +58,7 @@ impl Quarantine {
             return false;
         }
         let why = format!(
-            "{}; waiting for the leader to repair this node, for which the other voters must be running. If the leader \
-             has an older version, transfer its leadership, or replace this node",
+            "{}; waiting for the leader to repair this node, for which the other voters must be running",
             found.why
         );
         *cause = Cause { why, is_rollback: true };

@@ -16,9 +16,6 @@ pub async fn call_member(peers: &Peers, member: &Member, call: Bytes) -> Result<
     match client.deploy(request).await.map(|response| response.into_inner().result) {
         Ok(Some(Answer::Reply(reply))) => Ok(reply),
         Ok(Some(Answer::Error(error))) => Err(from_peer(error)),
-        Err(status) if status.code() == Code::Unimplemented => {
-            Err(Error::Refused { why: format!("node {id} runs an older version, so call it directly") })
-        }
         Err(status) if matches!(status.code(), Code::FailedPrecondition | Code::PermissionDenied) => {
             Err(Error::NotReady { why: format!("node {id} rejected the call: {}", status.message()) })
         }

@@ -28,7 +28,7 @@ pub enum LinkState {
     Lost,
 }
 
-/// What a node reports about itself in its response to a probe. Nodes of earlier releases report nothing.
+/// What a node reports about itself in its response to a probe.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {

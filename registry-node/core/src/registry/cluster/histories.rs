@@ -138,7 +138,7 @@ impl Registry {
         extension: Option<&mut Extension>,
         histories: &Histories,
     ) -> Result<(), Error> {
-        // A balancer of an earlier release has only its revision to show. A far later one can only be a mistake.
+        // A participant that sends no position has only its revision to show. A far later one can only be a mistake.
         let is_later =
             |catalog: &Catalog| (1..REVISION_GAP).contains(&ack.revision.saturating_sub(catalog.revision()));
         if extension.is_some() && histories.catalog.is_empty() && core.is_ahead(is_later).await? {

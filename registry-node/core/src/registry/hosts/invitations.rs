@@ -115,8 +115,8 @@ impl Registry {
         hash.is_some_and(|hash| self.accepts(catalog, hash))
     }
 
-    /// Revokes the invitations that the token `name` has created, or that its host knows. Nodes of release 0.1.2 do not
-    /// check an invitation's creator.
+    /// Revokes the invitations that the token `name` has created, or that its host knows. Those of release 0.1.2
+    /// have no hash of their creator, so a join cannot check it.
     pub(in crate::registry) async fn revoke_invitations_of(
         &self,
         core: &Core,
