@@ -114,7 +114,7 @@ async fn secret_goes_to_standard_output_under_any_of_its_names() {
 async fn backup_and_token_come_from_standard_input() {
     let (url, _) = registry().await;
     let (encoder, mut backup) =
-        Encoder::begin(&BackupHead { cluster_id: "piped".into(), ..Default::default() });
+        Encoder::begin(&BackupHead { cluster_id: "piped".into(), ..Default::default() }, &Default::default());
     backup.extend(encoder.finish());
     for (line, input, expected) in [
         ("snapshot inspect -", backup, "piped"),

@@ -1339,7 +1339,7 @@ pub mod leader_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// Calls that only the leader can serve, because they depend on its memory. Needs feature level 1.
+    /// Calls that only the leader can serve, because they depend on its memory.
     #[derive(Debug, Clone)]
     pub struct LeaderClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1461,7 +1461,7 @@ pub mod leader_server {
             request: tonic::Request<super::DeployRequest>,
         ) -> std::result::Result<tonic::Response<super::DeployResponse>, tonic::Status>;
     }
-    /// Calls that only the leader can serve, because they depend on its memory. Needs feature level 1.
+    /// Calls that only the leader can serve, because they depend on its memory.
     #[derive(Debug)]
     pub struct LeaderServer<T> {
         inner: Arc<T>,

@@ -2095,104 +2095,6 @@ impl<'de> serde::Deserialize<'de> for BackupHead {
         deserializer.deserialize_struct("registry.v1.BackupHead", FIELDS, GeneratedVisitor)
     }
 }
-impl serde::Serialize for BackupNeeds {
-    #[allow(deprecated)]
-    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
-    where
-        S: serde::Serializer,
-    {
-        use serde::ser::SerializeStruct;
-        let mut len = 0;
-        if self.instances_level != 0 {
-            len += 1;
-        }
-        let mut struct_ser = serializer.serialize_struct("registry.v1.BackupNeeds", len)?;
-        if self.instances_level != 0 {
-            struct_ser.serialize_field("instancesLevel", &self.instances_level)?;
-        }
-        struct_ser.end()
-    }
-}
-impl<'de> serde::Deserialize<'de> for BackupNeeds {
-    #[allow(deprecated)]
-    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
-    where
-        D: serde::Deserializer<'de>,
-    {
-        const FIELDS: &[&str] = &[
-            "instances_level",
-            "instancesLevel",
-        ];
-
-        #[allow(clippy::enum_variant_names)]
-        enum GeneratedField {
-            InstancesLevel,
-            __SkipField__,
-        }
-        impl<'de> serde::Deserialize<'de> for GeneratedField {
-            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
-            where
-                D: serde::Deserializer<'de>,
-            {
-                struct GeneratedVisitor;
-
-                impl serde::de::Visitor<'_> for GeneratedVisitor {
-                    type Value = GeneratedField;
-
-                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                        write!(formatter, "expected one of: {:?}", &FIELDS)
-                    }
-
-                    #[allow(unused_variables)]
-                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
-                    where
-                        E: serde::de::Error,
-                    {
-                        match value {
-                            "instancesLevel" | "instances_level" => Ok(GeneratedField::InstancesLevel),
-                            _ => Ok(GeneratedField::__SkipField__),
-                        }
-                    }
-                }
-                deserializer.deserialize_identifier(GeneratedVisitor)
-            }
-        }
-        struct GeneratedVisitor;
-        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
-            type Value = BackupNeeds;
-
-            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                formatter.write_str("struct registry.v1.BackupNeeds")
-            }
-
-            fn visit_map<V>(self, mut map_: V) -> std::result::Result<BackupNeeds, V::Error>
-                where
-                    V: serde::de::MapAccess<'de>,
-            {
-                let mut instances_level__ = None;
-                while let Some(k) = map_.next_key()? {
-                    match k {
-                        GeneratedField::InstancesLevel => {
-                            if instances_level__.is_some() {
-                                return Err(serde::de::Error::duplicate_field("instancesLevel"));
-                            }
-                            instances_level__ = 
-                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
-                            ;
-                        }
-                        GeneratedField::__SkipField__ => {
-                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
-                        }
-                    }
-                }
-                Ok(BackupNeeds {
-                    instances_level: instances_level__.unwrap_or_default(),
-                })
-            }
-        }
-        deserializer.deserialize_struct("registry.v1.BackupNeeds", FIELDS, GeneratedVisitor)
-    }
-}
 impl serde::Serialize for BackupRecords {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -2582,9 +2484,15 @@ impl serde::Serialize for BackupSettings {
         if !self.settings.is_empty() {
             len += 1;
         }
+        if !self.entries.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.BackupSettings", len)?;
         if !self.settings.is_empty() {
             struct_ser.serialize_field("settings", &self.settings)?;
+        }
+        if !self.entries.is_empty() {
+            struct_ser.serialize_field("entries", &self.entries)?;
         }
         struct_ser.end()
     }
@@ -2597,105 +2505,12 @@ impl<'de> serde::Deserialize<'de> for BackupSettings {
     {
         const FIELDS: &[&str] = &[
             "settings",
-        ];
-
-        #[allow(clippy::enum_variant_names)]
-        enum GeneratedField {
-            Settings,
-            __SkipField__,
-        }
-        impl<'de> serde::Deserialize<'de> for GeneratedField {
-            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
-            where
-                D: serde::Deserializer<'de>,
-            {
-                struct GeneratedVisitor;
-
-                impl serde::de::Visitor<'_> for GeneratedVisitor {
-                    type Value = GeneratedField;
-
-                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                        write!(formatter, "expected one of: {:?}", &FIELDS)
-                    }
-
-                    #[allow(unused_variables)]
-                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
-                    where
-                        E: serde::de::Error,
-                    {
-                        match value {
-                            "settings" => Ok(GeneratedField::Settings),
-                            _ => Ok(GeneratedField::__SkipField__),
-                        }
-                    }
-                }
-                deserializer.deserialize_identifier(GeneratedVisitor)
-            }
-        }
-        struct GeneratedVisitor;
-        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
-            type Value = BackupSettings;
-
-            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                formatter.write_str("struct registry.v1.BackupSettings")
-            }
-
-            fn visit_map<V>(self, mut map_: V) -> std::result::Result<BackupSettings, V::Error>
-                where
-                    V: serde::de::MapAccess<'de>,
-            {
-                let mut settings__ = None;
-                while let Some(k) = map_.next_key()? {
-                    match k {
-                        GeneratedField::Settings => {
-                            if settings__.is_some() {
-                                return Err(serde::de::Error::duplicate_field("settings"));
-                            }
-                            settings__ = Some(map_.next_value()?);
-                        }
-                        GeneratedField::__SkipField__ => {
-                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
-                        }
-                    }
-                }
-                Ok(BackupSettings {
-                    settings: settings__.unwrap_or_default(),
-                })
-            }
-        }
-        deserializer.deserialize_struct("registry.v1.BackupSettings", FIELDS, GeneratedVisitor)
-    }
-}
-impl serde::Serialize for BackupSettingsEntries {
-    #[allow(deprecated)]
-    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
-    where
-        S: serde::Serializer,
-    {
-        use serde::ser::SerializeStruct;
-        let mut len = 0;
-        if !self.entries.is_empty() {
-            len += 1;
-        }
-        let mut struct_ser = serializer.serialize_struct("registry.v1.BackupSettingsEntries", len)?;
-        if !self.entries.is_empty() {
-            struct_ser.serialize_field("entries", &self.entries)?;
-        }
-        struct_ser.end()
-    }
-}
-impl<'de> serde::Deserialize<'de> for BackupSettingsEntries {
-    #[allow(deprecated)]
-    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
-    where
-        D: serde::Deserializer<'de>,
-    {
-        const FIELDS: &[&str] = &[
             "entries",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
+            Settings,
             Entries,
             __SkipField__,
         }
@@ -2719,6 +2534,7 @@ impl<'de> serde::Deserialize<'de> for BackupSettingsEntries {
                         E: serde::de::Error,
                     {
                         match value {
+                            "settings" => Ok(GeneratedField::Settings),
                             "entries" => Ok(GeneratedField::Entries),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
@@ -2729,19 +2545,26 @@ impl<'de> serde::Deserialize<'de> for BackupSettingsEntries {
         }
         struct GeneratedVisitor;
         impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
-            type Value = BackupSettingsEntries;
+            type Value = BackupSettings;
 
             fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                formatter.write_str("struct registry.v1.BackupSettingsEntries")
+                formatter.write_str("struct registry.v1.BackupSettings")
             }
 
-            fn visit_map<V>(self, mut map_: V) -> std::result::Result<BackupSettingsEntries, V::Error>
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<BackupSettings, V::Error>
                 where
                     V: serde::de::MapAccess<'de>,
             {
+                let mut settings__ = None;
                 let mut entries__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
+                        GeneratedField::Settings => {
+                            if settings__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("settings"));
+                            }
+                            settings__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::Entries => {
                             if entries__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("entries"));
@@ -2753,12 +2576,13 @@ impl<'de> serde::Deserialize<'de> for BackupSettingsEntries {
                         }
                     }
                 }
-                Ok(BackupSettingsEntries {
+                Ok(BackupSettings {
+                    settings: settings__.unwrap_or_default(),
                     entries: entries__.unwrap_or_default(),
                 })
             }
         }
-        deserializer.deserialize_struct("registry.v1.BackupSettingsEntries", FIELDS, GeneratedVisitor)
+        deserializer.deserialize_struct("registry.v1.BackupSettings", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for BackupTokens {

@@ -1,7 +1,7 @@
 //! Tests that backup files round-trip and that corrupt files are rejected.
 
-use proto::backup::{self, Encoder, Error, Extras, Summary, read};
-use proto::registry::v1::{BackupHead, Instance, Provenance, ServiceSettings};
+use proto::backup::{Encoder, Error, Extras, Summary, read};
+use proto::registry::v1::{BackupHead, Instance, Provenance, SettingsEntry, StoredToken, TokenInfo};
 
 fn head() -> BackupHead {
     BackupHead {
@@ -27,7 +27,7 @@ fn instance(number: usize, url_bytes: usize) -> Instance {
 }
 
 fn encode(records: &[Instance]) -> Vec<u8> {
-    let (mut encoder, mut bytes) = Encoder::begin(&head());
+    let (mut encoder, mut bytes) = Encoder::begin(&head(), &Extras::default());
     for record in records {
         bytes.extend(encoder.record(record.clone()).unwrap_or_default());
     }
@@ -37,7 +37,7 @@ fn encode(records: &[Instance]) -> Vec<u8> {
 
 fn read_all(bytes: &[u8]) -> Result<(Summary, Vec<Instance>), Error> {
     let mut records = Vec::new();
-    let summary = read(bytes, |record| records.push(record))?;
+    let (summary, _) = read(bytes, |record| records.push(record))?;
     Ok((summary, records))
 }
 
@@ -59,12 +59,13 @@ fn backups_of_any_size_round_trip() {
     }
 }
 
-/// The encoding of format 1 must never change.
 #[test]
-fn format_1_is_stable() {
-    let bytes = encode(&[instance(1, 1)]);
-    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-    assert_eq!(hex, include_str!("backup-1.hex").trim());
+fn format_1_is_read() {
+    let hex = include_str!("backup-1.hex").trim();
+    let byte = |at: usize| u8::from_str_radix(&hex[at..at + 2], 16).expect("hexadecimal");
+    let bytes = Vec::from_iter((0..hex.len()).step_by(2).map(byte));
+    let (summary, records) = read_all(&bytes).expect("the backup is valid");
+    assert_eq!((summary.head, records), (head(), vec![instance(1, 1)]));
 }
 
 #[test]
@@ -109,79 +110,30 @@ fn spliced_file_is_rejected() {
 #[test]
 fn unsupported_format_is_reported() {
     let mut bytes = encode(&[]);
-    bytes[8] = 2;
+    bytes[8] = 7;
     let (offset, what) = corruption(&bytes);
-    assert_eq!((offset, what.as_str()), (8, "unsupported backup format 2, expected format 1"));
+    assert_eq!((offset, what.as_str()), (8, "unsupported backup format 7, expected format 1 to 6"));
     let (offset, what) = corruption(b"SQLite format 3\0");
     assert_eq!((offset, what.as_str()), (0, "not a registry backup file"));
 }
 
 #[test]
-fn settings_round_trip_in_format_2() {
-    let service = |number: u32| ServiceSettings {
-        service: format!("s{number:03}"),
-        min_ready: number,
-        traffic: [("v1".to_owned(), 100)].into(),
+fn settings_and_tokens_round_trip() {
+    let service = |number: u32| {
+        let mut entry = SettingsEntry::default();
+        (entry.service, entry.min_ready, entry.min_drain_ms) = (format!("s{number:03}"), number, number % 2);
+        entry.traffic = [("v1".to_owned(), 100)].into();
+        entry
     };
-    let with = |settings: &[ServiceSettings]| {
-        let mut extras = Extras::default();
-        extras.settings = settings.to_vec();
-        let (mut encoder, mut bytes) = Encoder::begin_with(&head(), &extras);
-        bytes.extend(encoder.record(instance(1, 1)).unwrap_or_default());
-        [bytes, encoder.finish()].concat()
-    };
-    assert_eq!(with(&[]), encode(&[instance(1, 1)]), "a backup without settings has format 1");
-    for count in [0, 1, 200] {
-        let settings: Vec<_> = (0..count).map(service).collect();
-        let mut records = Vec::new();
-        let (_, found) =
-            backup::read_all(&with(&settings)[..], |record| records.push(record)).expect("valid");
-        assert_eq!((found.settings, records), (settings, vec![instance(1, 1)]));
-    }
-    let bytes = with(&[service(1)]);
-    assert_eq!(corruption(&bytes).0, 8, "`read` must not drop the settings");
-    for at in 0..bytes.len() {
-        let mut bad = bytes.clone();
-        bad[at] ^= 0x03;
-        backup::read_all(&bad[..], drop).expect_err("a flipped byte was not noticed");
-    }
-}
-
-#[test]
-fn tokens_round_trip_in_format_3() {
-    let token = |number: usize| proto::registry::v1::StoredToken {
-        info: Some(proto::registry::v1::TokenInfo { name: format!("t{number}"), ..Default::default() }),
+    let token = |number: u32| StoredToken {
+        info: Some(TokenInfo { name: format!("t{number}"), ..Default::default() }),
         sha256: format!("{number:064x}"),
     };
-    for (tokens, settings, format) in [(0, 0, 1), (0, 1, 2), (1, 0, 3), (200, 1, 3)] {
-        let mut extras = Extras::default();
-        extras.tokens = (0..tokens).map(token).collect();
-        extras.settings = vec![ServiceSettings::default(); settings];
-        let (encoder, first) = Encoder::begin_with(&head(), &extras);
+    for count in [0, 1, 200] {
+        let (settings, tokens) = ((0..count).map(service).collect(), (0..count).map(token).collect());
+        let extras = Extras { settings, tokens, tables: Vec::new() };
+        let (encoder, first) = Encoder::begin(&head(), &extras);
         let bytes = [first, encoder.finish()].concat();
-        assert_eq!(bytes[8], format);
-        assert_eq!(backup::read_all(&bytes[..], drop).expect("valid").1, extras);
-        assert_eq!(read(&bytes[..], drop).is_ok(), format == 1, "`read` must not drop the tokens");
-    }
-}
-
-#[test]
-fn only_a_least_drain_time_needs_format_4() {
-    for (min_drain_ms, format) in [(0, 2), (70_000, 4)] {
-        let entry = |number: u32| {
-            let mut entry = proto::registry::v1::SettingsEntry::default();
-            (entry.service, entry.min_ready) = (format!("s{number}"), number);
-            if number.is_multiple_of(2) {
-                entry.min_drain_ms = min_drain_ms;
-                entry.previous_traffic = vec![std::collections::BTreeMap::from([("v1".into(), 100)]).into()];
-            }
-            entry
-        };
-        let (entries, mut extras): (Vec<_>, _) = ((0..50).map(entry).collect(), Extras::default());
-        extras.set_all_settings(entries.clone());
-        let (encoder, first) = Encoder::begin_with(&head(), &extras);
-        let bytes = [first, encoder.finish()].concat();
-        let (_, found) = backup::read_all(&bytes[..], drop).expect("valid");
-        assert_eq!((bytes[8], found.settings.len(), found.all_settings()), (format, 50, entries));
+        assert_eq!(read(&bytes[..], drop).expect("valid").1, extras);
     }
 }

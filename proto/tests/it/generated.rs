@@ -36,6 +36,23 @@ pub fn compile(root: &Path) -> protox::Compiler {
     compiler
 }
 
+/// The services that get a client stub, and those that get a server stub. The node's client ports and most calls of the
+/// SDK use the table of calls instead.
+const CLIENTS: &[&str] =
+    &["Raft", "Leader", "Registry", "Admin", "Catalog", "Deploys", "Keys", "Overview", "Settings"];
+const SERVERS: &[&str] = &["Raft", "Leader", "Registry", "Admin", "Deploys", "Settings", "Tables"];
+
+/// Generates only the stubs that are used.
+struct Stubs;
+
+impl prost_build::ServiceGenerator for Stubs {
+    fn generate(&mut self, service: prost_build::Service, code: &mut String) {
+        let is_in = |names: &[&str]| names.contains(&service.name.as_str());
+        let stubs = tonic_prost_build::configure().build_client(is_in(CLIENTS)).build_server(is_in(SERVERS));
+        stubs.service_generator().generate(service, code);
+    }
+}
+
 /// Generates Rust code from the `.proto` files into `out`.
 fn generate(root: &Path, out: &Path) {
     let compiler = compile(root);
@@ -51,10 +68,10 @@ fn generate(root: &Path, out: &Path) {
             prost.type_attribute(format!(".{}.{}", file.package(), message.name()), "#[non_exhaustive]");
         }
     }
-    tonic_prost_build::configure()
+    prost
         .out_dir(out)
-        .build_transport(true)
-        .compile_fds_with_config(descriptors, prost)
+        .service_generator(Box::new(Stubs))
+        .compile_fds(descriptors)
         .expect("code can be generated");
     pbjson_build::Builder::new()
         .register_descriptors(&encoded)

@@ -198,7 +198,6 @@ pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'sta
         node_id: header.node_id,
         version: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let mut extras = Extras::default();
     let saved = |(service, of): (&ServiceName, &Settings)| match backup.catalog.versions(service).shares() {
         // Restoring the service's deploys sets these shares again.
         Some(_) => settings(
@@ -207,16 +206,15 @@ pub fn backup(answer: Answer<Backup>) -> impl Stream<Item = Bytes> + Send + 'sta
         ),
         None => settings(service, of),
     };
-    extras.set_all_settings(backup.catalog.settings().iter().map(saved).collect());
-    extras.tokens = backup.catalog.tokens().iter().map(|token| token::stored(token)).collect();
+    let extras = Extras {
+        settings: backup.catalog.settings().iter().map(saved).collect(),
+        tokens: backup.catalog.tokens().iter().map(|token| token::stored(token)).collect(),
+        // The rows follow one frame at a time.
+        tables: Vec::new(),
+    };
     let mut tables = backup::saved_rows(&backup);
-    for (table, _) in &tables {
-        let mut named = pb::BackupRows::default();
-        named.table = table.to_string();
-        extras.tables.push(named);
-    }
     let mut records = backup.records().into_iter();
-    let (encoder, first) = Encoder::begin_with(&head, &extras);
+    let (encoder, first) = Encoder::begin(&head, &extras);
     // A gRPC client accepts messages of 4 MiB by default.
     let first: Vec<Bytes> = first.chunks(PAYLOAD_BYTES_MAX).map(Bytes::copy_from_slice).collect();
     let mut unfinished = Some(encoder);

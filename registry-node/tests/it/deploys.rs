@@ -248,7 +248,7 @@ async fn settings_are_followed_confirmed_saved_and_recovered() {
     assert_eq!(wait().await["outcome"], "CONFIRMED");
 
     let file = call("GET", &format!("{node}/v1/snapshot"), "").await.body;
-    let (_, saved) = proto::backup::read_all(&file[..], drop).expect("a valid backup");
+    let (_, saved) = proto::backup::read(&file[..], drop).expect("a valid backup");
     assert_eq!(json!(saved.settings), json!([expected]));
 
     cluster.nodes[0].stop().await;

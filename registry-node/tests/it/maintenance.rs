@@ -76,7 +76,7 @@ async fn backups_keep_maintenance_and_a_replacing_restore_ends_it() {
     expire_in_maintenance(node, "a").await;
     let mut records = Vec::new();
     let file = call("GET", &format!("{node}/v1/snapshot"), "").await.body;
-    proto::backup::read(&file[..], |record| records.push(record)).expect("a backup of format 1");
+    proto::backup::read(&file[..], |record| records.push(record)).expect("a valid backup");
     let saved: Vec<_> = records.iter().map(|record| (&*record.id, record.status().as_str_name())).collect();
     assert_eq!(saved, [("a", "MAINTENANCE"), ("b", "UP")]);
 

@@ -61,7 +61,7 @@ async fn backups_pass_through_pipes_and_links() {
 
     let (code, printed, err) = ctl(node, "snapshot save -").await;
     assert!(code == 0 && err.contains("saved 1 instances"), "{err}");
-    assert_eq!(proto::backup::read_all(&printed[..], drop).expect("only a backup").0.records, 1);
+    assert_eq!(proto::backup::read(&printed[..], drop).expect("only a backup").0.records, 1);
 
     assert!(std::process::Command::new("mkfifo").arg(&pipe).status().expect("mkfifo runs").success());
     let (save, restore) = (format!("snapshot save {pipe}"), format!("snapshot restore {pipe} --keep"));

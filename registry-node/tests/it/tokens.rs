@@ -149,15 +149,11 @@ async fn tokens_survive_backup_and_recovery_but_stay_revoked() {
     let (mut cluster, _file) = secured(&[]).await;
     let rest = cluster.nodes[0].rest.clone();
     ok(&rest, ROOT, "PUT /v1/instances/a", instance()).await;
-    let plain = send(&rest, ROOT, "GET /v1/snapshot", Value::Null).await.body;
-    backup::read(&plain[..], drop).expect("a backup without tokens has format 1");
-
     let (kept, revoked) = (create(&rest, "kept").await, create(&rest, "revoked").await);
     let file = send(&rest, ROOT, "GET /v1/snapshot", Value::Null).await.body;
     assert!(!String::from_utf8_lossy(&file).contains(&kept));
     let mut instances = Vec::new();
-    let (_, extras) =
-        backup::read_all(&file[..], |instance| instances.push(instance)).expect("a valid backup");
+    let (_, extras) = backup::read(&file[..], |instance| instances.push(instance)).expect("a valid backup");
     let (restore, tokens) = ("POST /v1/admin/restore-tokens", json!({ "tokens": extras.tokens }));
     assert_eq!(ok(&rest, ROOT, "DELETE /v1/tokens/revoked", Value::Null).await["found"], true);
     // Recovery reads the first part from a snapshot, and the rest from the log.

@@ -1,4 +1,4 @@
-//! Carries foreign instances through backups, whose `Instance` message is frozen, and the rows of tables.
+//! Carries foreign instances through backups, which hold `Instance` messages, and the rows of tables.
 //!
 //! The foreign part travels in the URL, as `foreign:BASE64;URL`. A client of any version passes it to a restore
 //! unchanged. A node that does not know the form rejects it as an invalid URL, whereas it would accept unknown metadata

@@ -19,7 +19,7 @@ impl Adapters {
     /// Returns the records of a backup without their revisions, which a restore changes.
     async fn saved_records(&self) -> Vec<proto::registry::v1::Instance> {
         let (file, mut records) = (self.native("GET /v1/snapshot", "").await.body, Vec::new());
-        proto::backup::read(&file[..], |record| records.push(record)).expect("a backup of format 1");
+        proto::backup::read(&file[..], |record| records.push(record)).expect("a valid backup");
         records.iter_mut().for_each(|record| (record.reg_rev, record.mod_rev) = (0, 0));
         records
     }

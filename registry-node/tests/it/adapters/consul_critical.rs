@@ -17,8 +17,8 @@ const SHORT_DELAY_MS: u64 = 500;
 /// Returns a copy of the backup `file` in which each delay of [`DELAY_MIN_MS`] is [`SHORT_DELAY_MS`].
 fn shorten_delays(file: &[u8]) -> Vec<u8> {
     let mut instances = Vec::new();
-    let summary = backup::read(file, |instance| instances.push(instance)).expect("a backup of format 1");
-    let (mut encoder, mut copy) = Encoder::begin(&summary.head);
+    let (summary, extras) = backup::read(file, |instance| instances.push(instance)).expect("a valid backup");
+    let (mut encoder, mut copy) = Encoder::begin(&summary.head, &extras);
     for mut instance in instances {
         let parts = instance.url.strip_prefix("foreign:").and_then(|rest| rest.split_once(';'));
         let (encoded, url) = parts.expect("a foreign instance");

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use flux::Client;
 use flux::tables::{RowWrite, Table};
-use proto::backup::{Encoder, Extras, PAYLOAD_BYTES_MAX, read_all};
+use proto::backup::{Encoder, Extras, PAYLOAD_BYTES_MAX, read};
 use proto::registry::v1 as pb;
 use serde_json::json;
 
@@ -52,7 +52,7 @@ fn write(file: &str, tables: &[(Table, usize, usize)], instances: usize) {
             (table.to_string(), (0..rows).map(|at| row(table, at, bytes / rows)).collect());
         extras.tables.push(saved);
     }
-    let (mut encoder, mut bytes) = Encoder::begin_with(&pb::BackupHead::default(), &extras);
+    let (mut encoder, mut bytes) = Encoder::begin(&pb::BackupHead::default(), &extras);
     for number in 0..instances {
         let (id, service) = (format!("i{number:06}"), format!("s{:06}", number / 10));
         let url = "http://127.0.0.1:1".to_owned();
@@ -81,7 +81,7 @@ async fn round_trip(dir: &Path, tables: &[(Table, usize, usize)], instances: usi
         assert!(chunk.len() <= PAYLOAD_BYTES_MAX, "{} bytes", chunk.len());
         bytes.extend_from_slice(&chunk);
     }
-    let (summary, extras) = read_all(&bytes[..], drop).expect("an intact backup");
+    let (summary, extras) = read(&bytes[..], drop).expect("an intact backup");
     assert_eq!((summary.records, extras.tables.len()), (instances as u64, tables.len()));
     for (saved, (table, rows, _)) in extras.tables.iter().zip(tables) {
         let read = client.read_table(*table, "").await.expect("a read").rows;

@@ -249,7 +249,7 @@ impl Comparison {
     fn read_file(&mut self, file: &mut BackupFile) -> Result<(), CliError> {
         self.saved.cluster_id.clone_from(&file.summary.head.cluster_id);
         self.saved_index = file.summary.head.index;
-        self.saved.settings = Settings::new(0, file.extras.all_settings()).services;
+        self.saved.settings = Settings::new(0, file.extras.settings.clone()).services;
         for part in file.parts()? {
             match part? {
                 Part::Instances(instances) => {

@@ -32,7 +32,7 @@ pub(super) async fn run(session: &mut Session<'_>, path: &Path) -> Result<(), Cl
         session.print(&format!("{summary}\n{}\n", services(&mut file)?))?;
     }
     let mut add = |record: Record| listing.add(session, &json!(record));
-    for (service, settings) in Settings::new(0, file.extras.all_settings()).services {
+    for (service, settings) in Settings::new(0, file.extras.settings.clone()).services {
         add(Record::settings(&service, &settings))?;
         if !settings.traffic.is_empty() {
             add(Record::shares(&service, &settings))?;

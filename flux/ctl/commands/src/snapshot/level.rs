@@ -18,8 +18,7 @@ pub(super) async fn check(session: &Session<'_>, extras: &Extras) -> Result<bool
     let has_new_grant =
         grants.any(|grant| !OLDER_ROLES.contains(&grant.split(':').next().unwrap_or_default()));
     let others = [
-        (extras.all_settings().iter().any(|entry| entry.min_drain_ms > 0), "minDrain"),
-        (extras.instances_level >= 4, "new kinds of health checks"),
+        (extras.settings.iter().any(|entry| entry.min_drain_ms > 0), "minDrain"),
         (has_new_grant, "tokens with new grants"),
     ];
     let others = others.into_iter().filter_map(|(has, name)| has.then_some(name));

@@ -81,7 +81,7 @@ fn resolve_selectors(
 /// Passes the kind and the name of each record of the backup to `each`.
 fn each_name(file: &mut BackupFile, each: &mut dyn FnMut(Kind, &str)) -> Result<(), CliError> {
     file.extras.tokens.iter().flat_map(|token| &token.info).for_each(|info| each(Kind::Tokens, &info.name));
-    for service in Settings::new(0, file.extras.all_settings()).services.keys() {
+    for service in Settings::new(0, file.extras.settings.clone()).services.keys() {
         each(Kind::Settings, service);
         each(Kind::Shares, service);
     }
