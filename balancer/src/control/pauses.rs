@@ -76,9 +76,7 @@ impl PauseTracker {
     }
 
     /// Applies the rows from the cache on disk.
-    pub fn restore(&mut self, mut rows: Rows, state: &mut State) {
-        // Release 0.1.5 saves a gap as if it were the pause of another service.
-        rows.retain(|key, _| HostDrain::host_of(key).is_some() || !key.ends_with(Pause::GAP_SUFFIX));
+    pub fn restore(&mut self, rows: Rows, state: &mut State) {
         self.apply_drain(rows.get(&self.drain_key));
         self.busy.insert(self.drain_key.clone());
         for (service, row) in rows.iter().filter(|(key, _)| HostDrain::host_of(key).is_none()) {

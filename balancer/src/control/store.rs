@@ -1,10 +1,12 @@
 //! Caches the catalog and the stored routes on disk, so that a balancer can restart and serve while the registry is down. An unreadable cache
 //! is treated as absent.
 
+mod migrate;
+
 use std::collections::BTreeMap;
-use std::fs::{File, Permissions};
+use std::fs::File;
 use std::io::{self, BufWriter, Write};
-use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -20,7 +22,6 @@ use super::record::{Deploys, PreviousTraffic, Record, RequestLimits, Traffic};
 use super::route_history::RoutedServices;
 pub use super::withheld::RouteRows;
 use super::withheld::Withheld;
-use crate::pool::Protocol;
 
 /// The format version. A file with another version is ignored.
 const VERSION: u32 = 1;
@@ -36,7 +37,7 @@ const BUFFER_BYTES: usize = 64 << 10;
 pub struct Saved {
     version: u32,
     saved_at_ms: u64,
-    /// Whether `protocol` is set only for instances that specify one. Older balancers wrote `http1` for all others.
+    /// Whether `protocol` is set only for instances that specify one.
     #[serde(default)]
     protocols_are_named: bool,
     /// The catalog's revision.
@@ -49,7 +50,7 @@ pub struct Saved {
     /// Their settings.
     #[serde(default, skip_serializing_if = "Calls::is_empty")]
     pub calls: Calls,
-    /// Their records, which the file keeps where an older balancer does not find them.
+    /// Their records, which [`Store::load`] adds to `records`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     internal_records: Vec<Arc<Record>>,
     /// The traffic shares of the services that have any.
@@ -160,16 +161,8 @@ impl Store {
             identity_path: state_file(dir, "identity", name),
             closed: CancellationToken::new(),
         };
-        // Earlier releases left these readable by all users.
-        for path in [&store.path, &store.routes_path] {
-            for path in ["json", "json.partial", "lock"].map(|extension| path.with_extension(extension)) {
-                if path.symlink_metadata().is_ok_and(|found| found.is_file())
-                    && let Err(error) = std::fs::set_permissions(&path, Permissions::from_mode(MODE))
-                {
-                    tracing::warn!(%error, file = %path.display(), "cannot make a state file private");
-                }
-            }
-        }
+        migrate::make_private(&store.path, MODE);
+        migrate::make_private(&store.routes_path, MODE);
         store
     }
 
@@ -200,9 +193,9 @@ impl Store {
         let mut saved: Saved = serde_json::from_slice(&bytes)?;
         saved.records.append(&mut saved.internal_records);
         if !saved.protocols_are_named {
-            let unnamed = saved.records.iter_mut().filter(|r| r.protocol == Some(Protocol::Http1));
-            unnamed.for_each(|record| Arc::make_mut(record).protocol = None);
+            migrate::clear_default_protocols(&mut saved.records);
         }
+        migrate::drop_gaps(&mut saved.pauses);
         Ok((saved.version == VERSION).then_some(saved))
     }
 

@@ -1,3 +1,5 @@
+use std::fs::Permissions;
+use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 
 use expect_test::expect;
@@ -5,6 +7,7 @@ use expect_test::expect;
 use super::*;
 use crate::control::discovery;
 use crate::control::record::{Change, InstanceStatus, Probe, ProbeOptions};
+use crate::pool::Protocol;
 
 fn record() -> Record {
     Record {
