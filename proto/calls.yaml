@@ -96,7 +96,7 @@ Registry.History:
   label: history
   grant: read
   limit: large
-  sdk: { label: history, retry: read, via: Catalog.InstanceHistory }
+  sdk: null
   rest: {}
 
 Registry.Watch:
@@ -160,7 +160,7 @@ Catalog.InstanceHistory:
   grant: read
   limit: large
   reads: url
-  sdk: { label: history, retry: read, wrapper: HistoryWithIdentities }
+  sdk: { label: history, retry: read }
   rest:
     GET /v1/instances/{id}/history:
       id: getHistory
@@ -238,21 +238,21 @@ Deploys.GetServiceSettings:
   label: get_settings
   grant: read
   limit: none
-  sdk: { label: settings, retry: read, via: Settings.GetSettings }
+  sdk: null
   rest: {}
 
 Deploys.SetServiceSettings:
   label: set_settings
   grant: operate
   limit: none
-  sdk: { label: settings, retry: safe, via: Settings.UpdateSettings }
+  sdk: null
   rest: {}
 
 Deploys.ListServiceSettings:
   label: list_settings
   grant: visible
   limit: stream
-  sdk: { label: settings, retry: read, via: Settings.ListSettings, waitMs: self.wait_ms }
+  sdk: null
   rest: {}
 
 Settings.GetSettings:

@@ -323,7 +323,7 @@ async fn degrade(cluster: &Cluster, name: &str, fault: Fault) -> Result<()> {
     match http::post(&format!("{metrics}/degrade/{fault}"), site::CALL_TIMEOUT).await {
         Ok(response) if response.is_ok() => print_line(&format!("{name} {effect}")),
         Ok(response) => {
-            bail!("{name} responded with {}, as older releases do; restart the cluster", response.status)
+            bail!("{name} responded with {}", response.status)
         }
         Err(error) => bail!("cannot reach {name}: {error}; `start` or `resume` it"),
     }

@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use flux::ErrorKind;
+use flux::Code;
 use flux_input::output::Replacement;
 use flux_input::shell;
 use flux_tls::issue::{Authority, CA_LIFETIME, IssueError, Overwrite, Request};
@@ -170,7 +170,7 @@ impl Security {
         let created = async {
             if file.exists() {
                 match client(stored)?.whoami().await {
-                    Err(error) if error.kind() == ErrorKind::Unauthenticated => (),
+                    Err(error) if error.code() == Code::Unauthenticated => (),
                     valid => return valid.map(|_| None),
                 }
             }

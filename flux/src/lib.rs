@@ -87,7 +87,7 @@
 //! ```
 //!
 //! The files may be replaced while the client runs. A call that is denied, or that fails on a certificate, returns at
-//! once with an [`ErrorKind`]. A running registration, watch or participant logs the error once and keeps retrying.
+//! once with an [access error](Error::is_access_error). A running registration, watch or participant logs the error once and keeps retrying.
 //!
 //! # Errors
 //!
@@ -130,7 +130,7 @@
 //! |---|---|
 //! | List instances in any status | [`Client::list`], [`Client::list_stale`], [`Client::get`], [`Client::services`] |
 //! | Follow changes | [`Client::watch`], [`Watch`], [`View`] |
-//! | Read past state | [`Client::history`], [`Client::audited_history`], [`Client::list_at`] |
+//! | Read past state | [`Client::history`], [`Client::list_at`] |
 //! | Make single writes | [`Client::put`], [`Client::heartbeat`], [`Client::set_status`], [`Client::deregister`] |
 //! | Manage many instances | [`Client::pipeline`], [`Pipeline`] |
 //! | Deploy other instances | [`Client::ready_barrier`], [`Client::drain`], [`Client::set_service_settings`] |

@@ -10,7 +10,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
-use flux_client::ErrorKind;
+use flux_client::Code;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderMap, WWW_AUTHENTICATE};
 use sha2::{Digest, Sha256};
@@ -183,7 +183,7 @@ impl Port {
         let Ok(client) = builder.token(token).build() else { return Verdict::Unverified };
         match client.whoami().await {
             Ok(answer) if answer.value.grants.iter().any(|grant| grant == GRANT) => Verdict::Valid,
-            Err(error) if !matches!(error.kind(), ErrorKind::Unauthenticated) => Verdict::Unverified,
+            Err(error) if error.code() != Code::Unauthenticated => Verdict::Unverified,
             _ => Verdict::Invalid,
         }
     }

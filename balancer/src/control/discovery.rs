@@ -22,7 +22,7 @@ pub fn change(update: flux_client::Update) -> Change {
         flux_client::Update::Events { revision, events } => {
             Change::Events { revision, events: events.iter().map(event).collect() }
         }
-        flux_client::Update::Progress { revision } => Change::Progress { revision },
+        progress => Change::Progress { revision: progress.revision() },
     }
 }
 
@@ -31,7 +31,7 @@ pub fn put_instances(update: &flux_client::Update) -> impl Iterator<Item = &flux
     let (instances, events): (&[_], &[_]) = match update {
         flux_client::Update::Reset { instances, .. } => (instances, &[]),
         flux_client::Update::Events { events, .. } => (&[], events),
-        flux_client::Update::Progress { .. } => (&[], &[]),
+        _ => (&[], &[]),
     };
     let puts = events.iter().filter(|event| event.kind == flux_client::EventKind::Put);
     instances.iter().chain(puts.map(|event| &event.instance)).map(|instance| &**instance)
@@ -84,8 +84,8 @@ pub fn deploys(settings: &flux_client::Settings) -> Deploys {
 fn event(event: &flux_client::Event) -> Event {
     match event.kind {
         flux_client::EventKind::Put => Event::Put(record(&event.instance)),
-        flux_client::EventKind::Delete => Event::Gone(event.instance.id.clone()),
         flux_client::EventKind::Expire => Event::Expired(event.instance.id.clone()),
+        _ => Event::Gone(event.instance.id.clone()),
     }
 }
 
@@ -121,7 +121,7 @@ fn record(instance: &flux_client::Instance) -> Record {
             flux_client::Status::Up => InstanceStatus::Serve,
             flux_client::Status::Draining if failpoints::is(Bug::EarlyDrainAck) => InstanceStatus::Serve,
             flux_client::Status::Draining => InstanceStatus::Drain,
-            flux_client::Status::Maintenance => InstanceStatus::Maintain,
+            _ => InstanceStatus::Maintain,
         },
         incarnation: instance.reg_rev,
         ttl_ms: Some(instance.ttl.as_millis() as u64).filter(|&ttl| ttl != TTL_MS_DEFAULT),

@@ -73,8 +73,8 @@ pub struct Record {
     /// The deadline of its drains, if it has one of its own. Not validated.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<Box<str>>,
-    /// The upstream protocol, if the instance specifies one. Older balancers accept neither null nor `grpc` here, so
-    /// `None` is omitted, and `grpc` is stored as [`Protocol::H2c`] with [`Probe::Grpc`].
+    /// The upstream protocol, if the instance specifies one. `grpc` is stored as
+    /// [`Protocol::H2c`] with [`Probe::Grpc`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub protocol: Option<Protocol>,
     /// The status that the instance has in the registry.

@@ -162,10 +162,6 @@ impl Control {
         if !sources.is_waiting {
             return false;
         }
-        if self.tables.is_unsupported(Table::Routes) {
-            sources.is_waiting = false;
-            return false;
-        }
         let until = *sources.wait_until.get_or_insert_with(|| {
             info!("waiting for the stored routes, which the registry sends only with a quorum");
             now + self.tables.lengthen(STORED_ROUTES_WAIT)

@@ -110,13 +110,7 @@ mod tests {
             (100, 200, NEVER, 1_200),
             (NEVER, NEVER, NEVER, 1_000),
         ] {
-            let (connection, status) = watch::channel(flux_client::WatchStatus {
-                connected: false,
-                transport: flux_client::Transport::Auto,
-                endpoint: String::new(),
-                revision: 0,
-                last_heard: Instant::now(),
-            });
+            let (connection, status) = watch::channel(flux_client::WatchStatus::default());
             let (received, restored, probed, pauses_known, other_clusters) = Default::default();
             let access_error = watch::channel(None).1;
             let discovery = DiscoveryStatus {

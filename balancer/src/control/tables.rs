@@ -62,11 +62,6 @@ impl Tables {
         self.watches.get(&table).map(TableWatch::refusal).unwrap_or_default()
     }
 
-    /// Whether the registry has turned out to have no tables.
-    pub fn is_unsupported(&self, table: Table) -> bool {
-        self.watches.get(&table).is_some_and(|watch| watch.refusal().is_cancelled() && !watch.is_denied())
-    }
-
     /// Stops following a table.
     pub fn unfollow(&mut self, table: Table) {
         self.watches.remove(&table);

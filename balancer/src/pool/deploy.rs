@@ -29,8 +29,7 @@ pub struct Deploy {
     /// Whether the new version may refuse or redirect what the old one serves.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allows_status_change: bool,
-    /// Whether `new` is on standby behind the recorded version `old`. The phase is then closed, so that an older balancer
-    /// that reads this gives it no requests either.
+    /// Whether `new` is on standby behind the recorded version `old`. The phase is then closed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_standby: bool,
 }

@@ -10,10 +10,9 @@ use crate::balancer::{Balancer, eventually, system_with};
 use crate::client::{self, Client};
 use crate::registry::Registry;
 
-/// Like [`system_with`], but the registry then gains barriers, as in an upgrade.
+/// Like [`system_with`], once the balancer is on the roster.
 async fn joined(n: usize, settings: &str) -> (Registry, Vec<Backend>, Balancer) {
     let (registry, backends, lb) = system_with(n, &format!("name: edge-1\n{settings}")).await;
-    registry.deploys().enable();
     wait_for(&registry, "b0", None).await;
     assert_eq!(registry.deploys().roster().name.as_deref(), Some("edge-1"));
     (registry, backends, lb)
@@ -118,7 +117,6 @@ async fn traffic_shares_are_acknowledged_shown_and_kept_across_a_restart() {
     let state = tempfile::tempdir().unwrap();
     let args = ["--state-dir", state.path().to_str().unwrap()];
     let registry = Registry::start().await;
-    registry.deploys().enable();
     let backends = ["v1", "v2", "v3"].map(Backend::start);
     backends.iter().for_each(|b| registry.register_as(&b.id, &b.url(), &json!({"version": b.id})));
     let mut lb = Balancer::start(&registry, &args).await;
@@ -162,7 +160,6 @@ async fn barriers_settings_and_outages_work_without_grpc() {
     let mut lb = Balancer::start(&registry, &[]).await;
     lb.wait_for_transport("rest").await;
     let registry = registry.stop().await.restart().await;
-    registry.deploys().enable();
     wait_for(&registry, "b0", None).await;
     let request = tokio::spawn(client::get(lb.http, "/held"));
     eventually("the request arrives", async || backend.requests() == 1).await;

@@ -14,7 +14,7 @@ use crate::balancer::{Balancer, eventually};
 use crate::client::{self, TIMEOUT};
 use crate::registry::Registry;
 use crate::scripted::{Connection, ScriptedBackend};
-use crate::{http2, pauses, site};
+use crate::{http2, site};
 
 const LISTENERS: &str = "routes: [{ service: web }]
 listeners: [{ address: '127.0.0.1:0' }, { address: '127.0.0.1:0', tcp: { service: web } }]";
@@ -44,7 +44,7 @@ struct System {
 
 impl System {
     async fn start(settings: &str) -> System {
-        let registry = pauses::registry().await;
+        let registry = Registry::start().await;
         let release = CancellationToken::new();
         let released = release.clone();
         let backend = ScriptedBackend::start(move |connection| serve(connection, released.clone())).await;

@@ -80,9 +80,7 @@ impl System {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let registry = pauses::registry().await;
-        // Without this, the balancer would fall back to the older call for settings, which has no deploys.
-        registry.deploys().set_deploy(json!({"service": "web"}));
+        let registry = Registry::start().await;
         let lb = Balancer::spawn(&[], &config(&registry, settings)).await;
         let mut backends = Vec::new();
         for version in ["v1", "v2"] {
@@ -471,7 +469,7 @@ async fn a_tcp_listener_with_a_tag_follows_the_shares() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn request_does_not_leave_a_failing_instance_for_one_on_standby() {
-    let registry = pauses::registry().await;
+    let registry = Registry::start().await;
     let settings = json!({"service": "web", "traffic": {"v1": 0, "v2": 100}, "standbyVersion": "v1"});
     let revision = registry.deploys().set_deploy(settings);
     let (old, new) = (Backend::start("v1"), Backend::start("v2"));
@@ -496,11 +494,9 @@ async fn request_does_not_leave_a_failing_instance_for_one_on_standby() {
 /// A balancer that has missed a deploy may get the settings before the catalog.
 #[tokio::test(flavor = "multi_thread")]
 async fn standby_begins_once_the_recorded_version_is_healthy() {
-    let registry = pauses::registry().await;
+    let registry = Registry::start().await;
     let (old, new) = (Backend::start("v1"), Backend::start("v2"));
     registry.register_as("v1", &old.url(), &json!({"version": "v1"}));
-    // Without this, the balancer could be waiting in the older call for settings, which has no standby.
-    registry.deploys().set_deploy(json!({"service": "web"}));
     let lb = Balancer::spawn(&[], &config(&registry, "healthCheckInterval: 100ms\n")).await;
     lb.wait_for_check("v1").await;
     let settings = json!({"service": "web", "traffic": {"v1": 0, "v2": 100}, "standbyVersion": "v1"});

@@ -156,7 +156,6 @@ async fn dead_instance_is_skipped_and_http2_instances_work() {
 #[tokio::test(flavor = "multi_thread")]
 async fn drain_of_the_service_waits_for_its_calls() {
     let System { registry, lb, auth, asked, .. } = &system().await;
-    registry.deploys().enable();
     let _waiting =
         tokio::spawn(client::send(lb.http, request(Method::GET, "/", &[("x-case", "silent")], "")));
     eventually("the service is asked", async || asked.lock().unwrap().len() == 1).await;

@@ -35,21 +35,13 @@ pub fn problem(registry: &Registry, service: &str) -> Option<String> {
     registry.tables().report().problems.get(&("pauses".to_owned(), service.to_owned())).cloned()
 }
 
-/// Starts a registry that has barriers and tables.
-pub async fn registry() -> Registry {
-    let registry = Registry::start().await;
-    registry.deploys().enable();
-    registry.tables().enable();
-    registry
-}
-
 pub async fn wait_for_held(lb: &Balancer, count: u32) {
     let holds = async || lb.metric("balancer_requests_held").await == f64::from(count);
     eventually(&format!("{count} requests are held"), holds).await;
 }
 
 async fn system(settings: &str) -> (Registry, Backend, Balancer) {
-    let (registry, backend) = (registry().await, Backend::start("b0"));
+    let (registry, backend) = (Registry::start().await, Backend::start("b0"));
     registry.register("b0", &backend.url());
     let lb = site::balancer_in(tempfile::tempdir().unwrap(), &registry, settings).await;
     lb.wait_for_rotation(&["b0"]).await;
@@ -150,7 +142,7 @@ async fn system_with_short_backlog(delay: Duration) -> (Registry, Socket, Balanc
             tokio::time::sleep(delay).await;
         }
     });
-    let registry = registry().await;
+    let registry = Registry::start().await;
     registry.register("b0", &format!("http://{address}"));
     let lb = site::balancer_in(tempfile::tempdir().unwrap(), &registry, "routes: [{ service: web }]").await;
     lb.wait_for_rotation(&["b0"]).await;
@@ -317,7 +309,8 @@ async fn stop_shows_its_message_to_all_but_the_allowed_clients() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn balancer_is_stopped_from_its_first_request_and_without_the_registry() {
-    let (registry, backend, state) = (registry().await, Backend::start("b0"), tempfile::tempdir().unwrap());
+    let (registry, backend, state) =
+        (Registry::start().await, Backend::start("b0"), tempfile::tempdir().unwrap());
     registry.register("b0", &backend.url());
     registry.tables().put("pauses", "web", r#"{"state":"stopped"}"#);
     let config = format!(
@@ -339,7 +332,8 @@ async fn balancer_is_stopped_from_its_first_request_and_without_the_registry() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn stop_is_on_disk_when_it_is_acknowledged() {
-    let (registry, backend, state) = (registry().await, Backend::start("b0"), tempfile::tempdir().unwrap());
+    let (registry, backend, state) =
+        (Registry::start().await, Backend::start("b0"), tempfile::tempdir().unwrap());
     registry.register("b0", &backend.url());
     let config = format!(
         "port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\nstateDir: {}",
@@ -387,7 +381,7 @@ async fn request_that_was_queued_before_a_pause_is_held_when_its_turn_comes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn implicit_and_tag_routes_hold_requests_without_any_instance() {
     for settings in ["", "tagRoutes: { formats: [fabio], hosts: ['*'] }"] {
-        let (registry, backend) = (registry().await, Backend::start("b0"));
+        let (registry, backend) = (Registry::start().await, Backend::start("b0"));
         let fields = json!({"service": "web", "tags": ["urlprefix-/"]});
         registry.register_as("b0", &backend.url(), &fields);
         let lb = site::balancer_in(tempfile::tempdir().unwrap(), &registry, settings).await;

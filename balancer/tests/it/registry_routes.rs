@@ -22,8 +22,6 @@ pub struct System {
 impl System {
     pub async fn start(settings: &str) -> System {
         let registry = Registry::start().await;
-        registry.deploys().enable();
-        registry.tables().enable();
         let config = format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\n{settings}", registry.url());
         let lb = Balancer::spawn(&[], &config).await;
         eventually("the balancer is ready", async || lb.ready().await).await;

@@ -150,7 +150,7 @@ listeners:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connection_holds_up_a_drain_and_a_pause_until_it_is_ended() {
-    let registry = pauses::registry().await;
+    let registry = Registry::start().await;
     let (one, settings) = (
         server(&registry, "one", &[]).await,
         "listeners: [{ address: '127.0.0.1:0', tcp: { service: db } }]",

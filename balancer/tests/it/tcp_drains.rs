@@ -67,7 +67,7 @@ struct System {
 
 impl System {
     async fn start(reconnect_after: &str) -> System {
-        let registry = pauses::registry().await;
+        let registry = Registry::start().await;
         let old = server(&registry, "old", json!({"tags": ["primary"]})).await;
         let settings = format!(
             "reconnectAfter: {reconnect_after}

@@ -12,6 +12,7 @@ use tokio::time::timeout;
 use crate::backend::Backend;
 use crate::balancer::{Balancer, eventually};
 use crate::client::TIMEOUT;
+use crate::registry::Registry;
 use crate::registry_routes::System;
 use crate::request_buffering::{CHUNKED, Upload, chunk, text, wait_for_store};
 use crate::scripted::{self, Connection};
@@ -64,7 +65,7 @@ async fn body_for_an_http2_instance_is_streamed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn body_that_has_waited_for_an_instance_gets_a_length() {
-    let registry = pauses::registry().await;
+    let registry = Registry::start().await;
     let lb = site::balancer_in(tempfile::tempdir().unwrap(), &registry, "routes: [{ service: web }]").await;
     pauses::set(&registry, "web", pauses::paused(60_000)).await;
     let upload = Upload::begin(&lb, "/", CHUNKED, &chunk(3)).await;

@@ -1,15 +1,16 @@
 //! A fake registry: one [`Catalog`], served by one or more [`Node`]s over gRPC and REST on a single port.
 
+mod calls;
 mod catalog;
+mod deploy_calls;
 mod deploys;
 mod grpc;
 mod node;
 mod pipeline;
 mod rest;
 mod server;
-mod settings;
+mod table_calls;
 mod tables;
-mod tables_grpc;
 
 pub use self::catalog::Catalog;
 pub use self::deploys::{Deploys, Roster};

@@ -263,13 +263,26 @@ def first_node_fails_after_the_joins(site: Site, packages: str) -> None:
         assert host.output("systemctl list-units --failed --no-legend 'flux-*'") == ""
 
 
+def start_supervisor_from(host: Host, service: str, program: str) -> None:
+    """Makes the service's unit start `program` in place of /usr/bin/registryctl."""
+    drop_in = f"/run/systemd/system/flux-run@{service}.service.d/program.conf"
+    host.run(f"""mkdir -p "$(dirname {drop_in})"
+        printf '[Service]\\nExecStart=\\n' >{drop_in}
+        sed -n 's|^ExecStart=/usr/bin/registryctl|ExecStart=@{program} registryctl|p' /usr/lib/systemd/system/flux-run@.service >>{drop_in}""")
+
+
+def prevent_handover(host: Host, service: str) -> None:
+    """Makes `upgrade` restart the service's unit. It asks only a process with the name `registryctl` to hand over."""
+    host.run("ln -sf /usr/bin/registryctl /usr/local/bin/supervisor")
+    start_supervisor_from(host, service, "/usr/local/bin/supervisor")
+
+
 def upgrade_keeps_the_last_copy(site: Site, packages: str) -> None:
     """The upgrade restarts the node first, so the leader has yet to learn that the other host's copy is missing."""
     first, second = hosts = [Host(site, number, packages) for number in (1, 2)]
     for host in hosts:
         host.run(script("every host", "apt-get"))
-    # Like that of 0.1.2, this supervisor cannot hand over.
-    first.run("sed -i 's/ FLUX_RESTART.*//' /usr/lib/systemd/system/flux-run@.service")
+    prevent_handover(first, "web")
     second.run(f"registryctl join {invitation_in(first.run('registryctl init'))}")
     for host in hosts:
         (host.root / "srv/server").write_text(SERVER.replace("VERSION", "v1").replace("STATUS", "200"))

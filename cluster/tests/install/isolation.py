@@ -4,15 +4,12 @@ Usage: isolation.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
 """
 
 import json
-import re
 import sys
 from pathlib import Path
 
 from guide import Host
 from machines import Site, eventually
 
-TEMPLATE = "usr/lib/systemd/system/flux-run@.service"
-GENERATOR = "usr/lib/systemd/system-generators/flux-user-generator"
 EVERYTHING = ["arguments", "data", "reload", "signal", "token", "variables"]
 
 # /append adds a byte to the service's data and returns all of it. /reach/NAME/PID lists what it can use of that service.
@@ -79,37 +76,20 @@ def check_apart(host: Host, services: list[str]) -> None:
         assert (found := reach(host, service, other)) == [], f"{service} reaches {found} of {other}"
 
 
-def doctor_names(host: Host) -> set[str]:
-    findings = json.loads(host.output("registryctl doctor -o json"))["findings"]
-    return {name for one in findings if one["check"] == "host" for name in re.findall(r"flux-run@(\S+)\.service", one["message"])}
-
-
-def upgrade(host: Host) -> None:
-    """Services that share a user keep working after an upgrade, and each gets its own user when it restarts."""
-    # This gives the unit of 0.1.2.
-    host.run(f"rm /{GENERATOR}; sed -i -E '/^(User|ProtectProc|StateDirectoryMode)=/d' /{TEMPLATE}")
+def users(host: Host) -> None:
+    """Each service has its own user, and keeps its data through a restart and a crash."""
     services = ["pay", "blog.example", "crashes"]
     for service in services:
         host.run(f"registryctl install {service} -- /srv/server")
     host.run("registryctl install box --image box --engine /srv/engine")
     assert {get(host, service, "/append") for service in [*services, "box"]} == {"x"}
-    assert reach(host, "blog.example", "pay") == EVERYTHING
-
-    host.run("dpkg -i flux_*.deb")
-    assert doctor_names(host) == set(services)
-    host.run("systemctl restart flux-run@pay")
-    # A unit that has not restarted still sees the list of processes.
-    assert (reach(host, "pay", "crashes"), reach(host, "crashes", "pay")) == ([], ["arguments"])
-    host.run("systemctl reload flux-run@blog.example")
-    assert {get(host, service, "/append") for service in services} == {"xx"}
-    assert doctor_names(host) == {"blog.example", "crashes"}
+    assert reach(host, "pay", "pay") == EVERYTHING
 
     host.run("systemctl kill --kill-whom=main -s KILL flux-run@crashes; systemctl restart flux-run@blog.example flux-run@box")
     eventually("the restart", lambda: [host.unit("flux-run@crashes", key) for key in ("NRestarts", "ActiveState")] == ["1", "active"])
     check_apart(host, services)
-    assert {get(host, service, "/append") for service in services} == {"xxx"}
+    assert {get(host, service, "/append") for service in services} == {"xx"}
     assert (user_id(host, "box"), get(host, "box", "/append"), reach(host, "pay", "box")) == (0, "xx", [])
-    assert doctor_names(host) == set()
 
 
 def names(host: Host) -> None:
@@ -155,7 +135,7 @@ def main(base: str, work: str, packages: str) -> None:
             (host.root / "srv" / name).write_text(text)
             (host.root / "srv" / name).chmod(0o755)
         host.run("apt-get install -y ./flux_*.deb; registryctl init")
-        for test in (upgrade, names, address_families):
+        for test in (users, names, address_families):
             test(host)
             print(f"install: {test.__name__} passed")
 

@@ -12,7 +12,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 from guide import Host, under_load
-from hosts import SERVER, failure, invitation_in
+from hosts import (
+    SERVER,
+    failure,
+    invitation_in,
+    prevent_handover,
+)
 from kills import kill_at
 from machines import Site, eventually
 
@@ -30,11 +35,8 @@ def install(host: Host, service: str, flags: str = "") -> None:
 
 
 def install_without_handover(host: Host, service: str, flags: str = "") -> None:
-    """Installs a service that `upgrade` must restart, because its supervisor looks like one of 0.1.2."""
-    drop_ins = f"/run/systemd/system/flux-run@{service}.service.d"
-    host.run(f"mkdir -p {drop_ins}; printf '[Service]\\nUnsetEnvironment=FLUX_INSTALLED\\n' >{drop_ins}/old.conf")
+    prevent_handover(host, service)
     install(host, service, flags)
-    host.run(f"rm -r {drop_ins}")
 
 
 def programs(host: Host, service: str) -> set[str]:

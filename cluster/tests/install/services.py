@@ -9,7 +9,7 @@ from pathlib import Path
 
 from guide import Host
 from hosts import failure
-from isolation import GENERATOR, TEMPLATE, get
+from isolation import get
 from machines import Site, eventually
 
 SERVER = """#!/usr/bin/python3
@@ -51,10 +51,9 @@ def placed(host: Host) -> set[str]:
     return {one["name"] for one in json.loads(host.run("registryctl services -o json"))["services"] if one["placements"]}
 
 
-def upgrade(host: Host) -> None:
-    """A service of the unit of 0.1.2 is restarted only once it needs a lasting user, and keeps its data."""
-    host.run(f"rm /{GENERATOR}; sed -i -E '/^(User|RuntimeDirectory)=|PREPARE/d; s/ FLUX_RESTART.*//' /{TEMPLATE}")
-    host.run(f"{install('old')}; registryctl exec old -- sh -c 'echo kept >$STATE_DIRECTORY/data'; dpkg -i flux_*.deb")
+def lasting_user(host: Host) -> None:
+    """A service that gets variables, and so needs a lasting user, keeps its data."""
+    host.run(f"{install('old')}; registryctl exec old -- sh -c 'echo kept >$STATE_DIRECTORY/data'")
     assert "unchanged" in host.run(install("old"))
     host.run(install("old", "--env KEY=new"))
     assert (get(host, "old", "/variables"), get(host, "old", "/user")) == ("new,", "flux-run-old /var/lib/flux-run/old")
@@ -195,7 +194,7 @@ def main(base: str, work: str, packages: str) -> None:
             program.write_text(SERVER)
             program.chmod(0o755)
         host.run("apt-get install -y ./flux_*.deb; registryctl init")
-        for test in (upgrade, variables, commands, paths_and_users, later_releases, stop_first, interruptions, mistakes, limits, removal):
+        for test in (lasting_user, variables, commands, paths_and_users, later_releases, stop_first, interruptions, mistakes, limits, removal):
             test(host)
             print(f"install: {test.__name__} passed")
 

@@ -1,8 +1,6 @@
 """Follows docs/guides/state.md with Redis and Docker, and starts a host whose private address arrives late.
 
-Usage: state.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY [PACKAGE_DIRECTORY_OF_0.1.3]
-
-With the last argument, it instead upgrades a host whose supervisors delete volumes and have published a port too widely.
+Usage: state.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
 """
 
 import itertools
@@ -46,12 +44,10 @@ def pack(archive: Path, programs: list[str], *files: str) -> None:
     run("tar", "-chPf", archive, "--transform=s,^/,,", *programs, *libraries, *files)
 
 
-def import_redis(host: Host, *, declares_volume: bool = False) -> None:
-    """Makes images of this system's Redis. Like the official ones, they save to /data, which is a volume only before Redis 8."""
+def import_redis(host: Host) -> None:
+    """Makes images of this system's Redis. Like the official ones, they save to /data, which is no volume."""
     pack(host.root / "root/redis.tar", ["/usr/bin/redis-server"])
     changes = """-c 'WORKDIR /data' -c 'CMD ["redis-server", "--protected-mode", "no"]'"""
-    if declares_volume:
-        changes += " -c 'VOLUME /data'"
     for tag in ("8.2", "8.4"):
         host.run(f"docker import {changes} -c 'ENV TAG={tag}' redis.tar localhost/redis:{tag}")
 
@@ -63,14 +59,6 @@ def block(language: str, text: str) -> str:
 
 def install_command(service: str, port: int) -> str:
     return block("sh", "registryctl install cache").replace("cache", service).replace("--tcp-port 6379", f"--tcp-port {port}")
-
-
-def listen(host: Host, service: str, port: int) -> None:
-    """Adds a TCP listener to the balancer's file, because 0.1.3 has no --tcp-port."""
-    entry = f"  - {{ address: '127.0.0.1:{port}', tcp: {{ service: {service} }} }}"
-    config = host.root / "etc/flux/balancer.yaml"
-    config.write_text(config.read_text().replace("\ntrustedProxies:", f"\n{entry}\ntrustedProxies:"))
-    host.run("systemctl reload flux-balancer")
 
 
 def keeps_writes(host: Host, port: int, *actions: str | Callable[[], None]) -> list[int]:
@@ -185,56 +173,18 @@ def late_address(host: Host) -> None:
     assert host.run("docker volume ls --quiet") == "mine"
 
 
-def upgrade(host: Host, packages: str) -> None:
-    install = install_command("cache", 6379).replace("--tcp-port 6379", "--health-check tcp").removesuffix(" -- --volume /data")
-    host.run(f"{install} -- --rm")
-    host.run(f"{install.replace('cache', 'named')} -- --volume mine:/data")
-    address(host, "add", "10.0.0.77")
-    host.run(f"{install.replace('cache', 'late')} --host 10.0.0.77")
-    address(host, "del", "10.0.0.77")
-    host.run("systemctl restart --no-block flux-run@late")
-    eventually("0.1.3 opens the port", lambda: "0.0.0.0" in published(host))
-    address(host, "add", "10.0.0.77")
-    eventually("it becomes ready", lambda: host.unit("flux-run@late", "ActiveState") == "active")
-    listen(host, "cache", 6379)
-    listen(host, "late", 6380)
-    host.run("rm flux_*.deb")
-    shutil.copytree(packages, host.root / "root", dirs_exist_ok=True)
-    host.run("apt-get install -y ./flux_*.deb")
-    assert "of late is published on all" in failure(host, "registryctl doctor")
-
-    def upgrade_both() -> None:
-        increment = "python3 -c \"import socket; s = socket.create_connection(('127.0.0.1', 6380)); s.send(b'INCR n\\r\\n'); print(s.recv(9))\""
-        assert ":1" in host.run(increment)
-        output = host.run("registryctl upgrade 2>&1")
-        assert re.search(r"flux-run@cache.service +upgraded", output) and re.search(r"flux-run@late.service +restarted", output), output
-        assert ":2" in host.run(increment)
-
-    keeps_writes(host, 6379, upgrade_both, *replacements("cache"))
-    assert published(host) == {PRIVATE, "10.0.0.77"}
-    assert f"FLUX_HOST_ADDRESS={PRIVATE}" in host.run("cat /etc/flux/client.env")
-    host.run("registryctl restart named --hold 1s")
-    log = host.run("journalctl -u flux-run@named")
-    assert log.rindex(": stopped") < log.rindex("started process"), "two copies have written to one volume"
-    host.run("registryctl uninstall cache --delete-volumes; registryctl uninstall late --delete-volumes")
-    assert host.run("docker volume ls --quiet") == "mine"
-
-
-def main(base: str, work: str, packages: str, released: str = "") -> None:
+def main(base: str, work: str, packages: str) -> None:
     (Path(work) / "ssh").mkdir(parents=True)
     with Site(base, work) as site:
-        host = Host(site, 1, released or packages)
+        host = Host(site, 1, packages)
         shutil.copy("/usr/bin/docker", host.root / "usr/bin")
         with Engine(site, host) as engine:
             engine.start()
-            import_redis(host, declares_volume=bool(released))
+            import_redis(host)
             host.run(f"apt-get install -y ./flux_*.deb; registryctl init --address {PRIVATE}")
-            if released:
-                upgrade(host, packages)
-            else:
-                volumes(host)
-                restart_by_install(host)
-                late_address(host)
+            volumes(host)
+            restart_by_install(host)
+            late_address(host)
     print("state: passed")
 
 

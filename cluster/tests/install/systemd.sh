@@ -5,8 +5,7 @@
 #
 # Needs root, and the packages of `cluster/deploy/package --debug`, which have kill points.
 # JOBS scripts run at a time, by default one for each core. Each has its own machines and network.
-# RELEASED_PACKAGES names the packages to test an upgrade from: those of 0.1.3 for state.py, of 0.1.4 for two_networks.py,
-# and of 0.1.6 for closed_ports_site.py.
+# RELEASED_PACKAGES names the packages to test an upgrade from: those of 0.1.6, for closed_ports_site.py.
 set -euo pipefail
 
 # Each script gets the base system, an empty directory and the packages. The longest comes first.

@@ -1,8 +1,8 @@
 """Tests the floating address on hosts that have a private network, and a public one for their visitors.
 
-Usage: two_networks.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY [RELEASED_PACKAGE_DIRECTORY]
+Usage: two_networks.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
 
-With the packages of release 0.1.4, it tests only the upgrade from those. It checks times, so it needs the machine to itself.
+It checks times, so it needs the machine to itself.
 """
 
 import contextlib
@@ -244,50 +244,21 @@ def replaced_host_rolls_back(networks: Networks) -> None:
     assert networks.get() == "v1"
 
 
-def convert(networks: Networks, packages: str) -> None:
-    """The hosts have the package of 0.1.4, which runs VRRP on the private network."""
-    first = networks.first
-    networks.add(2, 3)
-    first.run(FLOAT)
-    with networks.no_request_fails("the hosts are upgraded"):
-        for host in networks.hosts:
-            run("cp", *Path(packages).glob("flux_*.deb"), host.root / "root/next.deb")
-            host.run("dpkg --force-unsafe-io -i next.deb; systemctl start flux-refresh")
-        first.run("registryctl upgrade --on all")
-    assert FLOAT in await_finding(first, "an earlier release has set up")["remedy"]
-
-    firewall = ["ip", "netns", "exec", networks.standby().namespace, "iptables"]
-    rule = ["INPUT", "-i", "eth1", "-p", "112", "-j", "DROP"]
-    run(*firewall, "-A", *rule)
-    with networks.no_request_fails("a firewall keeps VRRP on the private network"):
-        assert "VRRP stays on the cluster's network" in first.run(f"{FLOAT} 2>&1")
-    assert_vrrp_on("eth0", networks.hosts)
-    run(*firewall, "-D", *rule)
-    with networks.no_request_fails("VRRP moves to the public network"):
-        first.run(FLOAT)
-    assert_vrrp_on("eth1", networks.hosts)
-    await_no_finding(first)
-    holder_loses_a_network(networks)
-
-
-def main(base: str, work: str, packages: str, released: str | None = None) -> None:
+def main(base: str, work: str, packages: str) -> None:
     create_ssh_key(Path(work))
     with Site(base, work) as site:
-        networks = Networks(site, released or packages)
-        if released:
-            convert(networks, packages)
-        else:
-            for step in (
-                hosts_join,
-                standby_loses_a_network,
-                holder_loses_a_network,
-                firewall_drops_the_checks,
-                doctor_names_a_fault,
-                addresses_come_late,
-                replaced_host_rolls_back,
-            ):
-                step(networks)
-                await_no_finding(networks.first)
+        networks = Networks(site, packages)
+        for step in (
+            hosts_join,
+            standby_loses_a_network,
+            holder_loses_a_network,
+            firewall_drops_the_checks,
+            doctor_names_a_fault,
+            addresses_come_late,
+            replaced_host_rolls_back,
+        ):
+            step(networks)
+            await_no_finding(networks.first)
     print("two_networks: passed")
 
 

@@ -137,7 +137,7 @@ async fn check_secrets(rig: &Rig) {
     let client =
         rig.cluster.client_builder().expect("a cluster").token_file(token).build().expect("a client");
     let denied = client.read_table(Table::Certificates, "").await.expect_err("it lacks the grant");
-    assert_eq!(denied.kind(), flux::ErrorKind::PermissionDenied);
+    assert_eq!(denied.code(), flux::Code::PermissionDenied);
 }
 
 #[test]

@@ -153,7 +153,7 @@ fn dashboard_metrics_and_targets_exist_in_a_live_cluster() {
         targets.extend(backends);
         // Placements and routes have series only while there are some.
         let client = flux::Client::builder(rest_urls(cluster).into_values()).build().expect("a client");
-        let _follower = client.follow_deploys("web", "host");
+        let _follower = client.supervise("web", "host", Default::default());
         let route = async || client.set_routes("web", flux::RoutesChange::replace(["web.test"])).await;
         eventually("the route is stored", TIMEOUT, route).await;
         let mut seen: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();

@@ -1,21 +1,21 @@
 //! Logs the access errors of a background task once, however often it retries.
 
 use crate::log::{debug, error, info};
-use crate::{Error, ErrorKind};
+use crate::{Code, Error};
 
-/// The kinds of access error that a task has logged since its last success.
+/// The codes of the access errors that a task has logged since its last success.
 #[derive(Debug, Default)]
 pub(crate) struct AccessFailures {
-    logged: Vec<ErrorKind>,
+    logged: Vec<Code>,
 }
 
 impl AccessFailures {
-    /// Logs an access error, unless one of its kind has been logged. `task` names what failed.
+    /// Logs an access error, unless one with its code has been logged. `task` names what failed.
     pub(crate) fn log(&mut self, task: &str, error: &Error) {
-        if self.logged.contains(&error.kind()) {
+        if self.logged.contains(&error.code()) {
             return debug!(task, %error, "still no access to the registry");
         }
-        self.logged.push(error.kind());
+        self.logged.push(error.code());
         error!(task, %error, "no access to the registry, retrying until the credentials are fixed");
     }
 

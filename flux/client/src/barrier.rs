@@ -53,8 +53,6 @@ pub struct Barrier {
     reg_rev: u64,
     force: bool,
     reachable_only: bool,
-    /// Whether the instance stops when the wait ends.
-    is_retirement: bool,
 }
 
 /// What a barrier waits for.
@@ -70,18 +68,12 @@ impl Barrier {
     pub(crate) fn new(dispatcher: Arc<Dispatcher>, subject: Subject) -> Barrier {
         Barrier {
             dispatcher,
-            is_retirement: matches!(subject, Subject::Retired { .. }),
             subject,
             deadline: DEADLINE_DEFAULT,
             reg_rev: 0,
             force: false,
             reachable_only: false,
         }
-    }
-
-    /// Returns the same wait for another subject.
-    pub(crate) fn about(self, subject: Subject) -> Barrier {
-        Barrier { subject, ..self }
     }
 
     /// Sets how long to wait, at most one day. The default is [`DEADLINE_DEFAULT`].
@@ -119,7 +111,6 @@ impl Barrier {
     ///
     /// - [`Code::NotFound`] if the instance is not registered.
     /// - [`Code::Superseded`] if another registration has taken its id.
-    /// - [`Code::Unimplemented`] if a node of the registry is too old to have barriers.
     /// - The error of the last call, if the registry is unavailable for 10 s or at the deadline.
     pub async fn wait(self) -> Result<BarrierReport, Error> {
         self.wait_with_progress(|_| {}).await
@@ -205,7 +196,7 @@ impl Barrier {
 
     /// Returns whether `error` counts as an outage of the registry. A retirement outlasts an access error, as the lease does.
     fn is_outage(&self, error: &Error) -> bool {
-        error.is_retryable() || (error.is_access_error() && self.is_retirement)
+        error.is_retryable() || (error.is_access_error() && matches!(self.subject, Subject::Retired { .. }))
     }
 
     /// Looks up the fencing token for a drain. Without it, a later call could drain the instance's successor.

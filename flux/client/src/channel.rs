@@ -16,7 +16,6 @@ use tonic::body::Body;
 use tonic::transport::{self, Endpoint};
 use tower::{Service, ServiceExt};
 
-use crate::discovery::Roster;
 use crate::{Client, Discovery, Instance, Picked};
 
 /// The pause after a failed connection, in case the same instance is picked again.
@@ -54,8 +53,7 @@ impl Client {
     /// Returns a gRPC channel that balances over the instances of `service`. For TLS or timeouts, use
     /// [`Discovery::channel`].
     ///
-    /// The token should have the grant `balance:SERVICE`. With only `read:SERVICE`, the channel works and logs an error,
-    /// and no drain waits for its calls.
+    /// The token needs the grant `balance:SERVICE`.
     ///
     /// ```no_run
     /// # use flux_client as flux;
@@ -69,7 +67,7 @@ impl Client {
     ///
     /// If called outside a Tokio runtime.
     pub fn channel(&self, service: &str) -> Channel {
-        self.discover_with(service, Roster::Optional).channel(Ok)
+        self.discover(service).channel(Ok)
     }
 }
 

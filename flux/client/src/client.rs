@@ -15,7 +15,7 @@ use proto::registry::v1 as wire;
 pub use self::backup::Backup;
 pub use self::barriers::{ParticipantInfo, ParticipantState};
 pub use self::builder::{Builder, SLOW_CALL_TIMEOUT};
-pub use self::tokens::{AuditedHistory, Identity, NewToken, TokenInfo};
+pub use self::tokens::{Identity, NewToken, TokenInfo};
 pub use self::traffic::{
     AttemptTally, InstanceTraffic, ServiceTraffic, Traffic, TrafficPoint, TrafficQuery, TrafficSummary,
     VersionTraffic,
@@ -44,7 +44,7 @@ const MEMBERSHIP_TIMEOUT: Duration = Duration::from_secs(35);
 /// A call fails over between nodes until [`Builder::call_timeout`] (5 s by default) elapses. It then returns the code
 /// of a node's last failure, typically [`Code::Unavailable`] or [`Code::Timeout`]. Any call can also fail with
 /// [`Code::InvalidArgument`] or [`Code::ResourceExhausted`]. Each method lists its other errors. An
-/// [access error](crate::ErrorKind) is returned without waiting for the timeout.
+/// [access error](crate::Error::is_access_error) is returned without waiting for the timeout.
 ///
 /// Reads and heartbeats are retried freely. A write is retried only if the previous attempt certainly had no effect. If
 /// a write fails and [`Error::had_no_effect`] is false, it may or may not have been applied.
@@ -107,7 +107,7 @@ impl Client {
     /// # Errors
     ///
     /// Only errors that are not retryable, such as [`Code::InvalidArgument`] for an invalid instance or an
-    /// [access error](crate::ErrorKind).
+    /// [access error](crate::Error::is_access_error).
     pub async fn register(&self, instance: Instance) -> Result<Registration, Error> {
         instance.check()?;
         let why = if self.why.is_empty() { "started" } else { &self.why };

@@ -16,7 +16,7 @@ use http::{HeaderMap, HeaderValue, header};
 pub use self::token_file::TokenFile;
 use crate::home::Visit;
 use crate::network::Tunnel;
-use crate::{Error, ErrorKind};
+use crate::{Code, Error};
 
 /// The maximum length of a token. The registry's own tokens are far shorter.
 const TOKEN_BYTES_MAX: usize = 1_024;
@@ -146,10 +146,10 @@ impl Credentials {
     /// file's token if that is another one, and otherwise the error to report.
     pub(crate) fn after_denial(&self, used: &Bearer, error: Error) -> Result<Bearer, Error> {
         match &self.token {
-            Token::Fixed(Bearer(None, _)) if error.kind() == ErrorKind::Unauthenticated => {
+            Token::Fixed(Bearer(None, _)) if error.code() == Code::Unauthenticated => {
                 Err(error.annotate("this client has no token"))
             }
-            Token::Fixed(_) if self.token_is_like_file && error.kind() == ErrorKind::Unauthenticated => Err(error.annotate(
+            Token::Fixed(_) if self.token_is_like_file && error.code() == Code::Unauthenticated => Err(error.annotate(
                 "the token looks like a file name; give a file with --token-file, registryTokenFile or REGISTRY_TOKEN_FILE",
             )),
             Token::Fixed(_) => Err(error),

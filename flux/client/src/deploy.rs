@@ -96,22 +96,10 @@ impl DeployOptions {
     }
 
     /// Goes ahead although no balancer is connected, or although the old copies cannot keep running for a lost balancer.
-    /// Without it, the call then fails with an error that [is for lost balancers](crate::Error::is_for_lost_balancers).
+    /// Without it, the call then fails with [`Code::LostBalancers`](crate::Code::LostBalancers).
     pub fn ignore_lost_balancers(mut self) -> DeployOptions {
         self.0.ignore_lost_balancers = true;
         self
-    }
-
-    /// Returns the flag of an option that older nodes would ignore.
-    pub(crate) fn level_5_flag(&self) -> Option<&'static str> {
-        let flags = [
-            (self.0.no_checks || !self.0.checks.is_empty(), "--check"),
-            (self.0.allow_status_change, "--allow-status-change"),
-            (self.0.standby_ms > 0, "--standby"),
-            (self.0.stop_first, "--stop-first"),
-            (self.0.queued_ms.is_some(), "--queue"),
-        ];
-        flags.into_iter().find_map(|(is_set, flag)| is_set.then_some(flag))
     }
 }
 

@@ -44,16 +44,7 @@ struct Shared {
     /// Signals that other instances may be callable.
     changed: watch::Sender<()>,
     participant: Participant,
-    roster: Roster,
     access_error: watch::Receiver<Option<Error>>,
-}
-
-/// Whether a caller may start although the registry denies it a place on the roster. No drain waits for such a caller.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Roster {
-    Required,
-    /// For [`Client::channel`], which was released without that requirement.
-    Optional,
 }
 
 /// The instance for one request. A drain of the instance waits until this is dropped, so keep it until you have read the
@@ -83,10 +74,6 @@ impl Client {
     ///
     /// If called outside a Tokio runtime.
     pub fn discover(&self, service: &str) -> Discovery {
-        self.discover_with(service, Roster::Required)
-    }
-
-    pub(crate) fn discover_with(&self, service: &str, roster: Roster) -> Discovery {
         let participant = self.participate(&self.dispatcher.name, Some(service));
         let watch = participant.watch();
         let shared = Arc::new(Shared {
@@ -94,7 +81,6 @@ impl Client {
             pool: Mutex::default(),
             changed: watch::Sender::new(()),
             participant,
-            roster,
             access_error: watch.access_error(),
         });
         let task = tokio::spawn(task::run(Arc::clone(&shared), self.clone(), watch));
@@ -109,7 +95,7 @@ impl Discovery {
     /// # Errors
     ///
     /// [`Code::NotFound`](crate::Code::NotFound) if the service has no registered instance, an
-    /// [access error](crate::ErrorKind) if the token lacks the grant, and otherwise
+    /// [access error](crate::Error::is_access_error) if the token lacks the grant, and otherwise
     /// [`Code::Unavailable`](crate::Code::Unavailable) with the reason.
     pub async fn pick(&self) -> Result<Picked, Error> {
         if let Some(picked) = self.try_pick() {
@@ -170,10 +156,7 @@ impl Shared {
     }
 
     fn join_denial(&self) -> Option<Error> {
-        match self.roster {
-            Roster::Required => self.participant.shared.denial.borrow().clone(),
-            Roster::Optional => None,
-        }
+        self.participant.shared.denial.borrow().clone()
     }
 
     /// Applies the changes of the pool to the next picks, and acknowledges them.

@@ -5,17 +5,14 @@ use std::fmt;
 /// An error from the SDK or the registry.
 ///
 /// [`Error::is_retryable`] reports whether a retry may succeed, and [`Error::had_no_effect`] whether the failed call
-/// certainly changed nothing. The message is for people and may change, so match on [`Error::code`] and
-/// [`Error::kind`].
+/// certainly changed nothing. The message is for people and may change, so match on [`Error::code`].
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
 pub struct Error {
     code: Code,
-    kind: ErrorKind,
     message: String,
     retryable: bool,
     had_no_effect: bool,
-    is_for_lost_balancers: bool,
 }
 
 /// Prints the message, because a `main` that returns the error uses this form. `{:#?}` also prints the other fields.
@@ -26,20 +23,19 @@ impl fmt::Debug for Error {
         }
         f.debug_struct("Error")
             .field("code", &self.code)
-            .field("kind", &self.kind)
             .field("message", &self.message)
             .field("retryable", &self.retryable)
             .field("had_no_effect", &self.had_no_effect)
-            .finish_non_exhaustive()
+            .finish()
     }
 }
 
-/// Identifies the errors that need other credentials. Returned by [`Error::kind`].
-///
-/// These *access errors* have the code [`Code::InvalidArgument`], and are not retryable.
+/// The category of an [`Error`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum ErrorKind {
+pub enum Code {
+    /// The request or configuration is invalid. The message names the invalid part.
+    InvalidArgument,
     /// The registry requires a token, and the client's is missing, unknown, expired or revoked. HTTP status 401.
     Unauthenticated,
     /// The client lacks a grant, which the message names. HTTP status 403.
@@ -47,19 +43,12 @@ pub enum ErrorKind {
     /// The client and the node could not agree on TLS, because one rejected the other's certificate or only one of
     /// them uses TLS.
     Certificate,
-    /// Any other error. See [`Error::code`].
-    Other,
-}
-
-/// The category of an [`Error`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Code {
-    /// The request or configuration is invalid. The message names the invalid part.
-    InvalidArgument,
     /// The instance is not registered.
     NotFound,
     /// `expected_revision` did not match, or the cluster's current state does not allow the request.
     Precondition,
+    /// The registry has refused a deploy or a restart, because balancers are lost.
+    LostBalancers,
     /// `reg_rev` did not match, because a newer registration holds the id.
     Superseded,
     /// The lease has expired, or a lock is lost. Register or acquire again.
@@ -98,39 +87,21 @@ impl Error {
         self.code
     }
 
-    /// Returns whether this is an access error, and which.
-    pub fn kind(&self) -> ErrorKind {
-        self.kind
-    }
-
-    /// Returns whether the registry refused a deploy or a restart because of lost balancers. The code is then
-    /// [`Code::Precondition`].
-    pub fn is_for_lost_balancers(&self) -> bool {
-        self.is_for_lost_balancers
-    }
-
     /// Returns whether the registry rejected the token, or its lack of a grant.
     #[doc(hidden)]
     pub fn is_denial(&self) -> bool {
-        matches!(self.kind, ErrorKind::Unauthenticated | ErrorKind::PermissionDenied)
+        matches!(self.code, Code::Unauthenticated | Code::PermissionDenied)
     }
 
-    /// Returns whether only other credentials or certificates can fix this error.
-    #[doc(hidden)]
+    /// Returns whether this is an *access error*, which only other credentials or certificates can fix. Its code is
+    /// [`Code::Unauthenticated`], [`Code::PermissionDenied`] or [`Code::Certificate`], and it is not retryable.
     pub fn is_access_error(&self) -> bool {
-        self.kind != ErrorKind::Other
+        self.is_denial() || self.code == Code::Certificate
     }
 
     /// Creates an error from the registry's error code `name`. `fallback` applies if this version does not recognise it.
     pub(crate) fn from_registry(name: &str, fallback: Code, message: impl Into<String>) -> Error {
-        match name {
-            "UNAUTHENTICATED" => Error { kind: ErrorKind::Unauthenticated, ..Error::invalid(message) },
-            "PERMISSION_DENIED" => Error { kind: ErrorKind::PermissionDenied, ..Error::invalid(message) },
-            "LOST_BALANCERS" => {
-                Error { is_for_lost_balancers: true, ..Error::new(Code::Precondition, message) }
-            }
-            _ => Error::new(Code::named(name).unwrap_or(fallback), message),
-        }
+        Error::new(Code::named(name).unwrap_or(fallback), message)
     }
 
     /// Converts the error of one call in a pipeline or a batch.
@@ -142,7 +113,7 @@ impl Error {
 
     /// Creates an error for a failed TLS handshake.
     pub(crate) fn certificate(message: impl Into<String>) -> Error {
-        Error { kind: ErrorKind::Certificate, ..Error::invalid(message) }
+        Error::new(Code::Certificate, message)
     }
 
     /// Appends `note` to the message, in parentheses.
@@ -154,14 +125,7 @@ impl Error {
     #[doc(hidden)]
     pub fn new(code: Code, message: impl Into<String>) -> Error {
         let (retryable, had_no_effect) = code.retryable_and_had_no_effect();
-        Error {
-            code,
-            kind: ErrorKind::Other,
-            message: message.into(),
-            retryable,
-            had_no_effect,
-            is_for_lost_balancers: false,
-        }
+        Error { code, message: message.into(), retryable, had_no_effect }
     }
 
     /// Creates an error for an invalid request that was not sent.
@@ -187,6 +151,9 @@ impl Code {
     pub(crate) fn named(name: &str) -> Option<Code> {
         Some(match name {
             "INVALID_ARGUMENT" | "INVALID" => Code::InvalidArgument,
+            "UNAUTHENTICATED" => Code::Unauthenticated,
+            "PERMISSION_DENIED" => Code::PermissionDenied,
+            "LOST_BALANCERS" => Code::LostBalancers,
             "NOT_FOUND" => Code::NotFound,
             "COMPACTED" => Code::Compacted,
             "REFUSED" | "PRECONDITION" => Code::Precondition,
@@ -195,7 +162,7 @@ impl Code {
             "RESOURCE_EXHAUSTED" | "OVERLOADED" | "DISK_FULL" => Code::ResourceExhausted,
             "UNAVAILABLE" | "NOT_READY" | "NO_LEADER" => Code::Unavailable,
             "DEADLINE_EXCEEDED" | "UNKNOWN_OUTCOME" => Code::Timeout,
-            "UNIMPLEMENTED" | "UNSUPPORTED" => Code::Unimplemented,
+            "UNIMPLEMENTED" | "UNSUPPORTED" | "NO_SUCH_PATH" => Code::Unimplemented,
             "STALE_SEQUENCE" => Code::StaleSequence,
             "INTERNAL" => Code::Internal,
             _ => return None,
@@ -206,6 +173,10 @@ impl Code {
     fn retryable_and_had_no_effect(self) -> (bool, bool) {
         match self {
             Code::InvalidArgument
+            | Code::Unauthenticated
+            | Code::PermissionDenied
+            | Code::Certificate
+            | Code::LostBalancers
             | Code::NotFound
             | Code::Precondition
             | Code::Superseded
@@ -222,6 +193,10 @@ impl Code {
     pub fn as_str(self) -> &'static str {
         match self {
             Code::InvalidArgument => "INVALID_ARGUMENT",
+            Code::Unauthenticated => "UNAUTHENTICATED",
+            Code::PermissionDenied => "PERMISSION_DENIED",
+            Code::Certificate => "CERTIFICATE",
+            Code::LostBalancers => "LOST_BALANCERS",
             Code::NotFound => "NOT_FOUND",
             Code::Precondition => "PRECONDITION",
             Code::Superseded => "SUPERSEDED",

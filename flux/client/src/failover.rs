@@ -37,7 +37,7 @@ use crate::survey::FirstSurvey;
 use crate::transport::call::{Call, Reply, Request};
 use crate::transport::grpc::PING_INTERVAL;
 use crate::transport::{Connections, Failure};
-use crate::{Answer, Error, ErrorKind, Transport};
+use crate::{Answer, Error, Transport};
 
 #[cfg(test)]
 mod tests;
@@ -492,7 +492,7 @@ fn connect_timed_out() -> Error {
 
 /// Returns whether another attempt, on any node, is safe and may succeed.
 fn should_retry(error: &Error, call: &dyn Request) -> bool {
-    error.kind() == ErrorKind::Certificate
+    error.code() == Code::Certificate
         || (error.is_retryable() && (error.had_no_effect() || call.policy().is_idempotent))
 }
 

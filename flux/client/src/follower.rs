@@ -8,13 +8,13 @@ use std::time::Duration;
 use flux_records::follow::{Assignment, CopyReport, Profile, Report, TEXT_BYTES_MAX};
 use proto::registry::v1 as wire;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until};
+use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::Error;
 use crate::backoff::{retry_pause, retry_timeout};
 use crate::failover::Dispatcher;
-use crate::{Code, Error};
 
 /// The metadata key under which each instance of a follower has [`Follower::id`].
 pub const FOLLOWER_KEY: &str = flux_records::FOLLOWER_KEY;
@@ -25,14 +25,11 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const CALL_GAP: Duration = Duration::from_millis(100);
 /// The interval after an error that a retry is unlikely to fix.
 const ERROR_GAP: Duration = Duration::from_secs(2);
-/// The interval at which a supervisor with a fixed version asks whether the registry has been upgraded.
-const UPGRADE_GAP: Duration = Duration::from_secs(5);
-
-/// A process that runs the versions that deploys ask for. Created by
-/// [`Client::follow_deploys`](crate::Client::follow_deploys). Drop it to stop following.
+/// A process that runs the versions that deploys ask for. Drop it to stop following. It is not part of the stable API.
 ///
 /// Run [`Assignment::version`], and then the candidate. Once a copy of the former is ready, drain and stop the copies of
 /// all other versions. Register each copy with its version, and with [`Follower::id`] under [`FOLLOWER_KEY`].
+#[doc(hidden)]
 #[derive(Debug)]
 pub struct Follower {
     id: String,
@@ -49,7 +46,7 @@ impl Follower {
         dispatcher: Arc<Dispatcher>,
         service: &str,
         host: &str,
-        profile: Option<Profile>,
+        profile: Profile,
     ) -> Follower {
         Follower::resume(dispatcher, service, host, profile, format!("{:016x}", fastrand::u64(..)), 0)
     }
@@ -59,7 +56,7 @@ impl Follower {
         dispatcher: Arc<Dispatcher>,
         service: &str,
         host: &str,
-        profile: Option<Profile>,
+        profile: Profile,
         id: String,
         generation: u32,
     ) -> Follower {
@@ -67,7 +64,7 @@ impl Follower {
         let mut request = wire::FollowRequest::default();
         request.seq = u64::from(generation) << 40;
         (request.service, request.id, request.host) = (service.to_owned(), id.clone(), clip(host));
-        request.profile = profile.map(convert::profile);
+        request.profile = Some(convert::profile(profile));
         let (report, reports) = watch::channel(request);
         let ((assignments, assignment), (errors, error)) = (watch::channel(None), watch::channel(None));
         let left = CancellationToken::new();
@@ -103,8 +100,7 @@ impl Follower {
         self.error.borrow().clone()
     }
 
-    /// Returns a receiver of [`Follower::error`] that changes after each call. It is not part of the stable API.
-    #[doc(hidden)]
+    /// Returns a receiver of [`Follower::error`] that changes after each call.
     pub fn calls(&self) -> watch::Receiver<Option<Error>> {
         self.error.clone()
     }
@@ -115,8 +111,7 @@ impl Follower {
         self.report_state(acted_on, Report { copies, ..Report::default() });
     }
 
-    /// Like [`Follower::report`], for a follower with a profile. It is not part of the stable API.
-    #[doc(hidden)]
+    /// Like [`Follower::report`], with all that a supervisor reports.
     pub fn report_state(&self, acted_on: &Assignment, report: Report) {
         self.change(|request| {
             (request.revision, request.deploy_id) = (acted_on.revision, acted_on.deploy_id);
@@ -124,8 +119,7 @@ impl Follower {
         });
     }
 
-    /// Replaces the profile. It is not part of the stable API.
-    #[doc(hidden)]
+    /// Replaces the profile.
     pub fn set_profile(&self, profile: Profile) {
         self.change(|request| request.profile = Some(convert::profile(profile)));
     }
@@ -168,24 +162,7 @@ async fn follow(
     errors: watch::Sender<Option<Error>>,
     left: CancellationToken,
 ) {
-    let first = reports.borrow().clone();
-    // An older leader would expect it to run the versions of deploys.
-    if first.profile.is_some_and(|profile| profile.fixed) {
-        let upgraded = async {
-            while let Err(error) = require_level_5(&dispatcher, &first.service, "placements").await {
-                let gap = if error.is_retryable() { ERROR_GAP } else { UPGRADE_GAP };
-                errors.send_replace(Some(error));
-                sleep(gap).await;
-            }
-        };
-        let leaves = async { reports.wait_for(|report| report.leaving).await.is_ok() };
-        tokio::select! {
-            biased;
-            () = upgraded => {}
-            _ = leaves => return left.cancel(),
-        }
-    }
-    let (mut seq, mut known, mut failures) = (first.seq, None, 0u32);
+    let (mut seq, mut known, mut failures) = (reports.borrow().seq, None, 0u32);
     loop {
         let mut request = reports.borrow_and_update().clone();
         seq += 1;
@@ -219,23 +196,4 @@ async fn follow(
             () = call => {}
         }
     }
-}
-
-/// Fails with [`Code::Unimplemented`] unless the registry has feature level 5. Older nodes ignore the fields that they do
-/// not know.
-pub(crate) async fn require_level_5(
-    dispatcher: &Dispatcher,
-    service: &str,
-    feature: &str,
-) -> Result<(), Error> {
-    let mut request = wire::ListPlacementsRequest::default();
-    // A space sorts after the tab in the service's keys, so the page is empty.
-    (request.service, request.after) = (service.to_owned(), format!("{service} "));
-    dispatcher.call(request).await.map(drop).map_err(|error| match error.code() {
-        Code::Unimplemented => Error::new(
-            Code::Unimplemented,
-            format!("the registry needs feature level 5 for {feature}: upgrade all its nodes"),
-        ),
-        _ => error,
-    })
 }

@@ -102,7 +102,7 @@ impl Membership {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Cluster {
     id: String,
-    /// Whether its nodes check the cluster of a request. Those of earlier releases do not.
+    /// Always true. It is written so that release 0.1.6 can read the file after a downgrade.
     checks_requests: bool,
     /// The addresses that the client was configured with.
     endpoints: Vec<String>,
@@ -129,12 +129,8 @@ impl Cluster {
 enum Sign<'a> {
     /// It has served a request for the cluster `asked`.
     Served { asked: &'a HeaderValue },
-    /// It has refused a request for another cluster.
-    Refused,
-    /// Only the body of its response names the cluster.
-    Unchecked,
-    /// It has named its cluster in a survey, without having been asked for a particular one.
-    Surveyed,
+    /// It has named its cluster in a refusal, in the body of a response or in a survey.
+    Named,
 }
 
 impl<'a> Sign<'a> {
@@ -162,7 +158,7 @@ impl Visit {
     /// Learns the node's cluster from the headers of its response.
     pub(crate) fn observe(&self, response: &HeaderMap) {
         let signs =
-            [(CLUSTER_HEADER, Sign::Served { asked: &self.asked }), (OTHER_CLUSTER_HEADER, Sign::Refused)];
+            [(CLUSTER_HEADER, Sign::Served { asked: &self.asked }), (OTHER_CLUSTER_HEADER, Sign::Named)];
         for (name, sign) in signs {
             if let Some(id) = response.get(name).and_then(|id| id.to_str().ok()) {
                 self.home.observe(&self.node, id, sign, Instant::now());
@@ -226,7 +222,7 @@ impl Home {
 
     /// Records a response to a survey.
     pub(crate) fn note(&self, response: &Membership) {
-        self.observe(&response.address, &response.cluster_id, Sign::Surveyed, Instant::now());
+        self.observe(&response.address, &response.cluster_id, Sign::Named, Instant::now());
     }
 
     /// Records an attempt that has reached no node.
@@ -236,7 +232,7 @@ impl Home {
 
     /// Fails if a response from `node` that names the cluster `id` must not be used. An empty id is accepted.
     pub(crate) fn admit(&self, node: &Node, id: &str) -> Result<(), Error> {
-        if id.is_empty() || self.observe(node, id, Sign::Unchecked, Instant::now()) {
+        if id.is_empty() || self.observe(node, id, Sign::Named, Instant::now()) {
             return Ok(());
         }
         let why = format!("this node belongs to another cluster, {id}, than the client follows");
@@ -273,7 +269,7 @@ impl Home {
         let applies =
             self.configured.iter().any(|node| cluster.endpoints.iter().any(|saved| **saved == *node.rest));
         if applies {
-            self.settle(&mut self.state(), &cluster.id, cluster.checks_requests, cluster.replaced.clone());
+            self.settle(&mut self.state(), &cluster.id, cluster.replaced.clone());
         }
         applies
     }
@@ -281,13 +277,11 @@ impl Home {
     /// Records that `node` belongs to the cluster `id`, and returns whether that is the home now.
     fn observe(&self, node: &Node, id: &str, sign: Sign<'_>, now: Instant) -> bool {
         let state = &mut *self.state();
-        let checks_requests = matches!(sign, Sign::Served { .. } | Sign::Refused);
         let Some((home, _)) = &mut state.cluster else {
-            self.settle(state, id, checks_requests, Vec::new());
+            self.settle(state, id, Vec::new());
             return true;
         };
         if home.id == id {
-            home.checks_requests |= checks_requests;
             if let Some(ancestor) = sign.ancestor_of(id) {
                 home.add_replaced(ancestor);
             }
@@ -314,7 +308,7 @@ impl Home {
         if let Some(ancestor) = sign.ancestor_of(id) {
             home.add_replaced(ancestor);
         }
-        self.settle(state, id, checks_requests, home.replaced);
+        self.settle(state, id, home.replaced);
         true
     }
 
@@ -339,16 +333,14 @@ impl Home {
             return Some("it responds at more than half of the configured addresses");
         }
         let is_verified = self.has_ca && [&node.grpc, &node.rest].iter().all(|url| url.starts_with("https:"));
-        if is_verified && state.silence.is_some_and(|silence| silence.last - silence.first >= SILENCE_MIN) {
-            return Some("the former one is silent, and the configured CA has signed this one's certificate");
-        }
-        let are_both_old = matches!(sign, Sign::Unchecked) && !home.checks_requests;
-        are_both_old.then_some("its release cannot tell whether it was recovered")
+        let is_silent = state.silence.is_some_and(|silence| silence.last - silence.first >= SILENCE_MIN);
+        (is_verified && is_silent)
+            .then_some("the former one is silent, and the configured CA has signed this one's certificate")
     }
 
-    fn settle(&self, state: &mut State, id: &str, checks_requests: bool, replaced: Vec<String>) {
+    fn settle(&self, state: &mut State, id: &str, replaced: Vec<String>) {
         let endpoints = self.configured.iter().map(|node| node.rest.to_string()).collect();
-        let cluster = Cluster { id: id.to_owned(), checks_requests, endpoints, replaced };
+        let cluster = Cluster { id: id.to_owned(), checks_requests: true, endpoints, replaced };
         state.cluster = HeaderValue::from_str(id).ok().map(|header| (cluster, header));
         state.silence = None;
         self.change_strangers(state, HashMap::clear);

@@ -33,6 +33,7 @@ pub const WEIGHT_DEFAULT: u32 = 100;
 ///
 /// The limits below are checked at registration. The whole record may be at most 16 KiB.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
 pub struct Instance {
     /// The instance id, 1 to 256 bytes. It is unique across all services.
     pub id: String,
@@ -74,6 +75,7 @@ pub struct Instance {
 /// Whether an instance should receive requests.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum Status {
     /// Receives requests.
     #[default]

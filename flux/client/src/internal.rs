@@ -6,7 +6,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use flux_records::deadline::DrainDeadline;
 use flux_records::drain::{MAINTENANCE_KEY, MaintenanceOwner};
-use flux_records::released_texts::OWN_DRAIN_REASON;
 use flux_records::slot::RETIRING_KEY;
 
 pub use crate::backoff::retry_pause;
@@ -26,9 +25,7 @@ use crate::registration::deadline::drain_within;
 pub use crate::transport::call::Call;
 pub use crate::transport::connector::resolve;
 pub use crate::withdrawn::withdrawn;
-use crate::{
-    Answer, BarrierReport, Builder, Client, Code, Error, Instance, Participant, Registration, Status,
-};
+use crate::{Answer, BarrierReport, Builder, Client, Error, Instance, Participant, Registration, Status};
 
 /// Configures a client that makes one write at a time, and so can number its writes and repeat them. While a node is slow,
 /// its timeouts grow up to `slow_timeout`.
@@ -98,13 +95,7 @@ pub async fn retire(
 
 /// Retires `instance` for its owner, regardless of `min_ready` and without waiting.
 pub async fn retire_now(client: &Client, instance: &Instance) -> Result<(), Error> {
-    match call(client, client.dispatcher.retire(&instance.id, instance.reg_rev)).await {
-        Err(error) if error.code() == Code::Unimplemented => {
-            let client = client.because(OWN_DRAIN_REASON);
-            client.set_status(&instance.id, Status::Draining, Some(instance.reg_rev)).await.map(drop)
-        }
-        result => result.map(drop),
-    }
+    call(client, client.dispatcher.retire(&instance.id, instance.reg_rev)).await.map(drop)
 }
 
 /// Joins the roster as the balancer `name`. `directory` identifies its state directory.

@@ -44,7 +44,7 @@ const LIST_RESTARTS_MAX: u32 = 3;
 /// # Errors
 ///
 /// Besides those of [`Client`](crate::Client): [`Code::InvalidArgument`] for a key, value or transaction above its
-/// limit, [`Code::Precondition`] if the store is full, and [`Code::Unimplemented`] if a node is too old.
+/// limit, and [`Code::Precondition`] if the store is full.
 #[derive(Clone, Debug)]
 pub struct Keys {
     pub(crate) shared: Arc<Shared>,

@@ -56,16 +56,14 @@ pub use client::{
     AttemptTally, InstanceTraffic, ServiceTraffic, Traffic, TrafficPoint, TrafficQuery, TrafficSummary,
     VersionTraffic,
 };
-pub use client::{
-    AuditedHistory, Backup, Builder, Client, Identity, NewToken, ParticipantInfo, ParticipantState, TokenInfo,
-};
+pub use client::{Backup, Builder, Client, Identity, NewToken, ParticipantInfo, ParticipantState, TokenInfo};
 pub use credentials::TokenFile;
 pub use deploy::{
     Deploy, DeployChange, DeployHost, DeployOptions, DeployOutcome, DeployStage, ServiceDeploys,
 };
 pub use deploy_routing::{DeployPhase, DeployRouting};
 pub use discovery::{Changes, Discovery, Picked, Target};
-pub use error::{Code, Error, ErrorKind};
+pub use error::{Code, Error};
 pub use flux_records::follow::{Assignment, CopyReport, CopyState};
 // The balancer shares this. It is not part of the stable API.
 #[doc(hidden)]

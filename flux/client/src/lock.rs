@@ -57,6 +57,7 @@ pub struct Lock {
 /// The result of an attempt at a [`Lock`].
 #[derive(Debug)]
 #[must_use = "dropping the guard releases the lock"]
+#[non_exhaustive]
 pub enum Acquisition {
     /// The caller holds the lock.
     Acquired(LockGuard),

@@ -49,11 +49,8 @@ const REJOIN_PAUSE: Duration = Duration::from_millis(100);
 /// The pause after an access error.
 const ACCESS_RETRY: Backoff = Backoff { base: Duration::from_millis(200), cap: Duration::from_secs(2) };
 
-/// How often to try joining a registry that has no barriers, to notice its upgrade.
-const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(1);
-
-/// How long to send plain acknowledgements after a node has not understood an extended one.
-const EXTENSION_PAUSE: Duration = Duration::from_secs(1);
+/// The pause after an error that a retry is unlikely to fix.
+const ERROR_PAUSE: Duration = Duration::from_secs(1);
 
 /// A balancer, or a client that balances by itself, on the roster of deploy barriers. Created by
 /// [`Client::participate`](crate::Client::participate).
@@ -84,7 +81,6 @@ pub(crate) struct Shared {
 enum Stage {
     Joining,
     Joined,
-    Unsupported,
     Left,
 }
 
@@ -112,7 +108,6 @@ impl Participant {
             dispatcher: Arc::clone(&dispatcher),
             shared: Arc::clone(&shared),
             seq: 0,
-            extend_from: Instant::now(),
             failures: 0,
             bearer: Bearer::default(),
             access_failures: AccessFailures::default(),
@@ -126,8 +121,7 @@ impl Participant {
         &self.shared.join.id
     }
 
-    /// Waits until this participant is on the roster, or the registry has turned out to have no barriers. There is no
-    /// timeout.
+    /// Waits until this participant is on the roster. There is no timeout.
     pub async fn joined(&self) {
         let _ = self.shared.stage.subscribe().wait_for(|stage| *stage != Stage::Joining).await;
     }
@@ -165,8 +159,6 @@ struct Task {
     dispatcher: Arc<Dispatcher>,
     shared: Arc<Shared>,
     seq: u64,
-    /// The earliest time for the next extended acknowledgement.
-    extend_from: Instant,
     /// Consecutive failures of any call.
     failures: u32,
     /// The token that joined. Only its identity may acknowledge and leave, so it stays in use after a rotation until the
@@ -197,12 +189,6 @@ impl Task {
             let limit = retry_timeout(CALL_TIMEOUT, self.failures);
             match self.dispatcher.call_as(&mut self.bearer, &self.shared.join, limit).await {
                 Ok(_) => break,
-                Err(error) if error.code() == Code::Unimplemented => {
-                    if self.shared.stage.send_replace(Stage::Unsupported) != Stage::Unsupported {
-                        info!("the registry has no deploy barriers until all its nodes are upgraded");
-                    }
-                    sleep(UNSUPPORTED_PAUSE).await;
-                }
                 Err(error) => {
                     if error.is_denial() {
                         self.shared.denial.send_replace(Some(error.clone()));
@@ -237,36 +223,31 @@ impl Task {
                 }
                 Ok(Acknowledged::SendAll | Acknowledged::Unspecified) => {}
                 Ok(Acknowledged::NotJoined) => return,
-                Err(error) if error.code() == Code::Unimplemented => return,
                 Err(error) => self.failed("failed to acknowledge the catalog, retrying", &error).await,
             }
         }
     }
 
-    /// Sends the next acknowledgement, with its extension if there is one and the node understands it.
+    /// Sends the next acknowledgement, with its extension if there is one.
     async fn acknowledge(&mut self, base_seq: u64) -> Result<Acknowledged, Error> {
         let (request, extended) = self.next_request(base_seq);
         let limit = retry_timeout(CALL_TIMEOUT, self.failures);
-        if let Some(mut extended) = extended.filter(|_| Instant::now() >= self.extend_from) {
-            extended.acknowledgement = Some(request.clone());
-            match self.dispatcher.call_as(&mut self.bearer, &extended, limit).await {
-                Err(error) if error.code() == Code::Unimplemented => {
-                    self.extend_from = Instant::now() + EXTENSION_PAUSE;
-                }
-                result => {
-                    let result = result.map(|answer| answer.value.result());
-                    // A batch that the registry rejects must not block the acknowledgements.
-                    let is_rejected =
-                        |error: &Error| error.code() == Code::InvalidArgument && !error.is_access_error();
-                    if result.as_ref().map_or_else(is_rejected, |result| *result == Acknowledged::Accepted) {
-                        self.shared.report().attempts.finish();
-                        self.dispatcher.positions.forget_earlier(&extended.earlier_histories);
-                    }
-                    return result;
-                }
-            }
+        let Some(mut extended) = extended else {
+            return Ok(self.dispatcher.call_as(&mut self.bearer, &request, limit).await?.value.result());
+        };
+        extended.acknowledgement = Some(request);
+        let answer = self.dispatcher.call_as(&mut self.bearer, &extended, limit).await;
+        let result = answer.map(|answer| answer.value.result());
+        let is_settled = match &result {
+            Ok(result) => *result == Acknowledged::Accepted,
+            // A batch that the registry rejects must not block the acknowledgements.
+            Err(error) => error.code() == Code::InvalidArgument,
+        };
+        if is_settled {
+            self.shared.report().attempts.finish();
+            self.dispatcher.positions.forget_earlier(&extended.earlier_histories);
         }
-        Ok(self.dispatcher.call_as(&mut self.bearer, &request, limit).await?.value.result())
+        result
     }
 
     fn next_request(&mut self, base_seq: u64) -> (wire::AcknowledgeRequest, Option<wire::ReportRequest>) {
@@ -305,12 +286,11 @@ impl Task {
         if should_log(self.failures) {
             warn!(failures = self.failures, %error, "{what}");
         }
-        sleep(if error.is_retryable() { retry_pause(self.failures) } else { UNSUPPORTED_PAUSE }).await;
+        sleep(if error.is_retryable() { retry_pause(self.failures) } else { ERROR_PAUSE }).await;
     }
 
     async fn leave(&mut self) {
         let limit = match *self.shared.stage.borrow() {
-            Stage::Unsupported => return,
             Stage::Joined if self.failures == 0 => LEAVE_TIMEOUT,
             _ => LEAVE_TIMEOUT_UNAVAILABLE,
         };

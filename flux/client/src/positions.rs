@@ -22,7 +22,6 @@ pub enum Feed {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Delivery {
     pub(crate) revision: u64,
-    /// Empty below feature level 8.
     pub(crate) history: String,
     /// Whether the update is unrelated to the earlier ones.
     pub(crate) is_reset: bool,

@@ -5,6 +5,7 @@ use std::fmt;
 /// The protocol that a client uses to reach the registry. Set it with
 /// [`Builder::transport`](crate::Builder::transport).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum Transport {
     /// Prefers gRPC. If HTTP/2 does not reach a node, falls back to REST and probes gRPC about every 2 s until it works
     /// again.

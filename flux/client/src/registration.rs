@@ -3,12 +3,11 @@
 mod barriers;
 pub(crate) mod deadline;
 mod lease;
-mod level_9;
 mod renewal;
 mod retirement;
 mod task;
 
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, oneshot, watch};
@@ -22,6 +21,7 @@ pub const DRAIN_MIN: Duration = Duration::from_millis(500);
 
 /// The state of a [`Registration`].
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum RegistrationState {
     /// The registry has acknowledged the lease within the last TTL.
     Registered {
@@ -56,7 +56,7 @@ impl Default for ShutdownOptions {
 ///
 /// A background task sends a heartbeat every third of the TTL and retries failures indefinitely. If the lease is lost,
 /// it registers the instance again, with a jittered backoff of at most 5 s. It logs an
-/// [access error](crate::ErrorKind) once, and recovers when the token file or the certificates are fixed.
+/// [access error](crate::Error::is_access_error) once, and recovers when the token file or the certificates are fixed.
 ///
 /// Heartbeats and the deregistration carry the fencing token [`Instance::reg_rev`]. If another process has registered
 /// the same id with a different URL in the meantime, its record is left alone and the state stays
@@ -74,6 +74,8 @@ pub struct Registration {
     end: watch::Receiver<Option<Result<(), Error>>>,
     /// Cancelled on shutdown or drop, to interrupt a status change in progress.
     shutting_down: CancellationToken,
+    /// Completed once [`Registration::shutdown`] has started its task.
+    shutdown: Once,
 }
 
 impl Drop for Registration {
@@ -85,14 +87,12 @@ impl Drop for Registration {
 #[derive(Debug)]
 enum Command {
     SetStatus(Status, oneshot::Sender<Result<(), Error>>),
-    Adopt(Status, u32, oneshot::Sender<Result<(), Error>>),
-    /// Stop replacing a lost lease.
+    /// Stop replacing a lost lease, and find the record of an unanswered registration.
     Retire(oneshot::Sender<Result<(), Error>>),
     /// Register as retiring, if the registry has lost the record.
     Reinstate(oneshot::Sender<Result<(), Error>>),
     /// Take the instance out of rotation for good, without waiting.
     Announce(oneshot::Sender<Result<(), Error>>),
-    Shutdown(ShutdownOptions),
     Deregister,
 }
 
@@ -120,15 +120,10 @@ impl Registration {
     /// The errors of [`Client::set_status`](crate::Client::set_status), or [`Code::InvalidArgument`] once shutdown has
     /// started. After an error, re-registrations use the previous status.
     pub async fn set_status(&self, status: Status) -> Result<(), Error> {
+        if self.shutting_down.is_cancelled() {
+            return Err(stopped());
+        }
         self.request(|answer| Command::SetStatus(status, answer)).await
-    }
-
-    /// Sets the status and the weight of later re-registrations, as an operator has given them. These then also
-    /// keep the weight of a record that they replace. Writes nothing, and has no effect on an instance with a slot. It is
-    /// not part of the stable API.
-    #[doc(hidden)]
-    pub async fn adopt(&self, status: Status, weight: u32) {
-        let _ = self.request(|answer| Command::Adopt(status, weight, answer)).await; // fails after a shutdown
     }
 
     /// Sets the status to draining, waits until no balancer has a request for the instance, and deregisters it.
@@ -148,7 +143,11 @@ impl Registration {
     ///
     /// Any error means that the deregistration was not confirmed. The lease then expires after its TTL.
     pub async fn shutdown(&self, options: ShutdownOptions) -> Result<(), Error> {
-        self.end(Command::Shutdown(options)).await
+        self.shutting_down.cancel();
+        if self.end.borrow().is_none() {
+            self.shutdown.call_once(|| _ = tokio::spawn(self.second_handle().drain_and_deregister(options)));
+        }
+        self.result().await
     }
 
     /// Stops sending heartbeats without deregistering. The lease expires after its TTL.
@@ -164,10 +163,21 @@ impl Registration {
         answered.await.unwrap_or_else(|_| Err(stopped()))
     }
 
-    /// Sends a command that ends the task, unless it has already ended, and returns the task's result.
-    async fn end(&self, command: Command) -> Result<(), Error> {
-        self.shutting_down.cancel();
-        let _ = self.commands.send(command).await;
+    /// Returns a handle that keeps the task running after this one is dropped.
+    fn second_handle(&self) -> Registration {
+        Registration {
+            dispatcher: Arc::clone(&self.dispatcher),
+            commands: self.commands.clone(),
+            instance: self.instance.clone(),
+            state: self.state.clone(),
+            end: self.end.clone(),
+            shutting_down: self.shutting_down.clone(),
+            shutdown: Once::new(),
+        }
+    }
+
+    /// Waits for the end of the task, and returns its result.
+    async fn result(&self) -> Result<(), Error> {
         let mut end = self.end.clone();
         match end.wait_for(Option::is_some).await {
             Ok(end) => end.clone().unwrap_or(Ok(())),

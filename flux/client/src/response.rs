@@ -11,6 +11,7 @@ use crate::{Error, EventKind, Instance};
 /// A response value together with its response header.
 #[doc(alias = "Response", alias = "ResponseHeader")]
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Answer<T> {
     /// The catalog revision that the response reflects.
     pub revision: u64,
@@ -26,7 +27,8 @@ pub struct Answer<T> {
 
 impl<T> Answer<T> {
     /// Combines `value` with the fields of `header`.
-    pub(crate) fn new(header: wire::ResponseHeader, value: T) -> Answer<T> {
+    #[doc(hidden)]
+    pub fn new(header: wire::ResponseHeader, value: T) -> Answer<T> {
         let wire::ResponseHeader { revision, cluster_id, node_id, age_ms, .. } = header;
         Answer { revision, cluster_id, node_id, age: Duration::from_millis(age_ms), value }
     }
@@ -57,6 +59,7 @@ impl<T> Answer<T> {
 
 /// A service and its instance counts, as returned by [`Client::services`](crate::Client::services).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
 pub struct ServiceSummary {
     /// The service name.
     pub name: String,
@@ -74,6 +77,7 @@ impl From<wire::ServiceSummary> for ServiceSummary {
 
 /// The recent changes to one instance, as returned by [`Client::history`](crate::Client::history).
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct History {
     /// The current record, or `None` if the id is not registered.
     pub instance: Option<Instance>,
@@ -86,8 +90,8 @@ pub struct History {
     pub compact_revision: u64,
 }
 
-impl From<wire::HistoryResponse> for History {
-    fn from(h: wire::HistoryResponse) -> History {
+impl From<wire::InstanceHistoryResponse> for History {
+    fn from(h: wire::InstanceHistoryResponse) -> History {
         History {
             instance: h.instance.map(Into::into),
             changes: h.changes.into_iter().filter_map(change).collect(),
@@ -99,6 +103,7 @@ impl From<wire::HistoryResponse> for History {
 
 /// One entry in the [`History`] of an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Change {
     /// The revision at which the change was applied.
     pub revision: u64,
@@ -111,6 +116,9 @@ pub struct Change {
     /// The actor that made the change.
     #[doc(alias = "actor")]
     pub by: String,
+    /// The name of the actor's token, `root` or `anonymous`. Unlike [`Change::by`], the caller cannot choose it. It is `None`
+    /// if authentication was off, or if the registry made the change.
+    pub identity: Option<String>,
     /// The reason that the actor gave. May be empty.
     #[doc(alias = "reason")]
     pub why: String,
@@ -119,7 +127,7 @@ pub struct Change {
 }
 
 /// Returns `None` if the message lacks its event or instance.
-fn change(change: wire::Change) -> Option<Change> {
+fn change(change: wire::HistoryChange) -> Option<Change> {
     let event = change.event?;
     let cause = event.cause.clone().unwrap_or_default();
     Some(Change {
@@ -128,6 +136,7 @@ fn change(change: wire::Change) -> Option<Change> {
         instance: event.instance?.into(),
         previous: change.previous.map(Into::into),
         by: cause.by,
+        identity: Some(cause.identity).filter(|identity| !identity.is_empty()),
         why: cause.why,
         at_ms: cause.at_ms,
     })
@@ -135,6 +144,7 @@ fn change(change: wire::Change) -> Option<Change> {
 
 /// A node of the registry cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
 pub struct Member {
     /// The node id. A cluster never reuses an id.
     pub id: u64,
@@ -160,6 +170,7 @@ impl From<wire::Member> for Member {
 /// The Raft role of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
+#[non_exhaustive]
 pub enum Role {
     /// Orders writes and replicates them to the other nodes.
     Leader,
@@ -200,10 +211,11 @@ impl From<wire::member::Role> for Role {
 
 /// A node's own state, as returned by [`Client::status`](crate::Client::status).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
 pub struct NodeStatus {
     /// The node's display name.
     pub name: String,
-    /// The node's advertised identity and addresses, even if it is not a member yet. Older nodes omit it.
+    /// The node's advertised identity and addresses, even if it is not a member yet.
     pub node: Option<Member>,
     /// The node's software version.
     pub version: String,

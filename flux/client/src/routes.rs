@@ -148,7 +148,7 @@ impl RouteState {
     }
 }
 
-/// Routes. These calls fail with [`Code::Unimplemented`] until all nodes of the registry support them.
+/// Routes.
 impl Client {
     /// Changes the routes of `service`, which need not have instances.
     ///
@@ -183,7 +183,7 @@ impl Client {
     ///
     /// # Errors
     ///
-    /// [`Code::Precondition`] if a balancer cannot serve one of the routes, or is too old for them.
+    /// [`Code::Precondition`] if a balancer cannot serve one of the routes.
     pub async fn wait_for_routes(
         &self,
         service: &str,

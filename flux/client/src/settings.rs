@@ -15,14 +15,13 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_stream::wrappers::WatchStream;
 use tokio_util::task::AbortOnDropHandle;
 
+use crate::Answer;
 use crate::access_failures::AccessFailures;
 use crate::backoff::retry_pause;
 use crate::deploy_routing::DeployRouting;
 use crate::failover::Dispatcher;
 use crate::log::debug;
 use crate::positions::{Delivery, Feed, Positions};
-use crate::transport::call::Call;
-use crate::{Answer, Code, Error};
 
 /// How long a poll waits for a change. It also bounds the time spent on a node that is cut off from the leader.
 const POLL_WAIT_MS: u32 = 2_000;
@@ -30,8 +29,8 @@ const POLL_WAIT_MS: u32 = 2_000;
 /// The minimum interval between polls.
 const POLL_GAP: Duration = Duration::from_millis(20);
 
-/// How often a registry that has no settings or denies access is polled, to notice a change.
-const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(2);
+/// How often a registry that denies access is polled, to notice a change.
+const DENIED_PAUSE: Duration = Duration::from_secs(2);
 
 /// The settings of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -154,34 +153,9 @@ impl Settings {
     }
 }
 
-/// Sends `request` as the call `New` of the `Settings` service, or unchanged to a node that has only `Deploys`.
-pub(crate) async fn call<New, Old>(dispatcher: &Dispatcher, request: Old) -> Result<Answer<New::Reply>, Error>
-where
-    New: Call<Reply: From<Old::Reply>> + From<Old>,
-    Old: Call + Clone,
-{
-    call_either(dispatcher, New::from(request.clone()), request).await
-}
-
-/// Like [`call`], for a `new` request that has more than the `old` one.
-async fn call_either<New, Old>(
-    dispatcher: &Dispatcher,
-    new: New,
-    old: Old,
-) -> Result<Answer<New::Reply>, Error>
-where
-    New: Call<Reply: From<Old::Reply>>,
-    Old: Call,
-{
-    match dispatcher.call(new).await {
-        Err(error) if error.code() == Code::Unimplemented => Ok(dispatcher.call(old).await?.map(Into::into)),
-        result => result,
-    }
-}
-
 /// Follows the settings of all services. Created by [`Client::watch_settings`](crate::Client::watch_settings).
 ///
-/// It delivers nothing while the registry is unavailable or too old to have settings. Drop it to stop it.
+/// It delivers nothing while the registry is unavailable. Drop it to stop it.
 #[derive(Debug)]
 pub struct SettingsWatch {
     latest: WatchStream<Latest>,
@@ -255,16 +229,12 @@ async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Latest>) {
     let (mut access_failures, mut failures) = (AccessFailures::default(), 0u32);
     loop {
         let next = Instant::now() + POLL_GAP;
-        let request = match &held {
-            Some((_, revision)) => {
-                wire::ListServiceSettingsRequest { after_revision: *revision, wait_ms: POLL_WAIT_MS }
-            }
-            // The shortest wait reads the node's local state, which needs no leader.
-            None => wire::ListServiceSettingsRequest { after_revision: 0, wait_ms: 1 },
-        };
-        let mut with_history = wire::ListSettingsRequest::from(request);
-        with_history.history.clone_from(&history);
-        match call_either(&dispatcher, with_history, request).await {
+        let mut request = wire::ListSettingsRequest::default();
+        request.after_revision = held.as_ref().map_or(0, |(_, revision)| *revision);
+        // The shortest wait reads the node's local state, which needs no leader.
+        request.wait_ms = if held.is_some() { POLL_WAIT_MS } else { 1 };
+        request.history.clone_from(&history);
+        match dispatcher.call(request).await {
             Ok(Answer { cluster_id, value, .. }) => {
                 failures = 0;
                 access_failures.clear("settings");
@@ -285,17 +255,12 @@ async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Latest>) {
             }
             Err(error) if error.is_access_error() => {
                 access_failures.log("settings", &error);
-                sleep(UNSUPPORTED_PAUSE).await;
+                sleep(DENIED_PAUSE).await;
             }
             Err(error) => {
                 debug!(%error, "failed to read the service settings");
                 failures = failures.saturating_add(1);
-                sleep(if error.code() == Code::Unimplemented {
-                    UNSUPPORTED_PAUSE
-                } else {
-                    retry_pause(failures)
-                })
-                .await;
+                sleep(retry_pause(failures)).await;
             }
         }
     }

@@ -1,5 +1,5 @@
 //! The registry's tables of replicated records: reading, following and writing them, and waiting until the balancers
-//! serve a revision. These calls fail with [`Code::Unimplemented`](crate::Code::Unimplemented) below feature level 4.
+//! serve a revision.
 
 mod barrier;
 mod watch;

@@ -48,7 +48,7 @@ pub(crate) struct Failure {
     pub(crate) error: Error,
     /// Whether the registry itself responded. If not, the node's protocol must be detected again.
     pub(crate) reached: bool,
-    /// Whether the server has no such method or route.
+    /// Whether a gRPC server has no such method.
     pub(crate) unknown_call: bool,
     /// The leader named in the error response.
     pub(crate) leader: Option<Node>,
@@ -97,13 +97,6 @@ impl Failure {
     /// A failure that the registry reported, without a leader hint.
     pub(crate) fn response(error: Error) -> Failure {
         Failure { error, reached: true, unknown_call: false, leader: None }
-    }
-
-    /// The failure of an optional call on a node that is too old to have it.
-    fn unsupported() -> Failure {
-        let error =
-            Error::new(Code::Unimplemented, "the registry is too old for this call: upgrade all its nodes");
-        Failure { error, reached: true, unknown_call: true, leader: None }
     }
 
     pub(crate) fn timed_out(waited: Duration) -> Failure {
@@ -187,7 +180,6 @@ impl Connections {
         limit: Duration,
     ) -> Result<Reply, Failure> {
         match self.send(node, transport, bearer, call, limit).await {
-            Err(failure) if call.policy().is_optional && failure.unknown_call => Err(Failure::unsupported()),
             Err(failure) if !failure.reached => {
                 self.invalidate(node);
                 Err(failure)

@@ -8,6 +8,7 @@ use crate::Instance;
 
 /// An update from a [`Watch`](crate::Watch). Pass it to [`View::apply`](crate::View::apply) to maintain a local copy.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub enum Update {
     /// A snapshot that replaces all previous state. It is the first update, and is sent again if the registry cannot
     /// replay the missed events, was rolled back or is now a different cluster.
@@ -32,8 +33,20 @@ pub enum Update {
     },
 }
 
+impl Update {
+    /// Returns the revision up to which the watch has delivered every change.
+    pub fn revision(&self) -> u64 {
+        match self {
+            Update::Reset { revision, .. }
+            | Update::Events { revision, .. }
+            | Update::Progress { revision } => *revision,
+        }
+    }
+}
+
 /// One change to an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
 pub struct Event {
     /// The revision at which the change was applied.
     pub revision: u64,
@@ -43,8 +56,16 @@ pub struct Event {
     pub instance: Arc<Instance>,
 }
 
+impl Event {
+    /// Creates an event, for a test of code that applies updates.
+    pub fn new(revision: u64, kind: EventKind, instance: Arc<Instance>) -> Event {
+        Event { revision, kind, instance }
+    }
+}
+
 /// The type of change in an [`Event`] or a [`Change`](crate::Change).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[non_exhaustive]
 pub enum EventKind {
     /// The instance was registered or changed.
     Put,

@@ -56,6 +56,7 @@ const UPDATE_BUFFER_SIZE: usize = 64;
 
 /// The connection state of a [`Watch`].
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct WatchStatus {
     /// Whether the watch is receiving from a node. While it is not, keep using the last known instances.
     pub connected: bool,
@@ -68,6 +69,19 @@ pub struct WatchStatus {
     /// The time of the last contact with a node, or of the watch's creation if there has been none.
     #[doc(alias = "last_contact")]
     pub last_heard: Instant,
+}
+
+/// The state of a watch that has not reached a node yet.
+impl Default for WatchStatus {
+    fn default() -> WatchStatus {
+        WatchStatus {
+            connected: false,
+            transport: Transport::Auto,
+            endpoint: String::new(),
+            revision: 0,
+            last_heard: Instant::now(),
+        }
+    }
 }
 
 /// A stream of changes to one service or to all services. Created by [`Client::watch`](crate::Client::watch).
@@ -112,7 +126,7 @@ impl Watch {
         self.status.clone()
     }
 
-    /// Returns a receiver for the last [access error](crate::ErrorKind). It holds `None` again once the watch is connected.
+    /// Returns a receiver for the last [access error](crate::Error::is_access_error). It holds `None` again once the watch is connected.
     pub fn access_error(&self) -> watch::Receiver<Option<Error>> {
         self.access_error.clone()
     }
@@ -126,13 +140,7 @@ impl Watch {
     ) -> Watch {
         dispatcher.start_member_refresh();
         let (updates, incoming) = mpsc::channel(UPDATE_BUFFER_SIZE);
-        let (status, seen) = watch::channel(WatchStatus {
-            connected: false,
-            transport: Transport::Auto,
-            endpoint: String::new(),
-            revision: 0,
-            last_heard: Instant::now(),
-        });
+        let (status, seen) = watch::channel(WatchStatus::default());
         let watch_task = WatchTask {
             service: service.to_owned(),
             bearer: dispatcher.credentials().bearer(),
@@ -300,7 +308,7 @@ impl WatchTask {
         if let Some(error) = error {
             self.access_failures.log("watch", &error);
             self.access_error.send_if_modified(|last| {
-                last.replace(error.clone()).is_none_or(|last| last.kind() != error.kind())
+                last.replace(error.clone()).is_none_or(|last| last.code() != error.code())
             });
         }
     }

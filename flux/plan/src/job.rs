@@ -52,8 +52,6 @@ pub(super) enum Origin {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     Load,
-    /// End the job if the wanted release serves the same image.
-    CompareImage,
     BeforeDeploy,
     Prepare,
     /// Keep the release for the deploy's candidate.
@@ -152,8 +150,7 @@ impl HostPlan {
     }
 
     fn begin_task(&mut self, Task { id, kind, version }: Task) {
-        let is_replacement = matches!(kind, TaskKind::Restart | TaskKind::Refresh | TaskKind::RefreshFirst);
-        let is_own = version.is_empty() || is_replacement || self.profile().fixed;
+        let is_own = version.is_empty() || self.profile().fixed;
         let version = if is_own { self.version().to_owned() } else { version };
         let origin = if self.assignment.deploy_id == 0 { Origin::FirstStart } else { Origin::Deploy };
         let fits_first_start =
@@ -161,7 +158,6 @@ impl HostPlan {
         let obstacles = [
             (is_own && self.wanted.is_none(), "there is no version to start"),
             (origin == Origin::FirstStart && !fits_first_start, "its deploy has ended"),
-            (is_replacement && self.is_delayed(), "its first start waits for --before-deploy"),
         ];
         let obstacle = obstacles.into_iter().find_map(|(applies, text)| applies.then_some(text));
         let state = if obstacle.is_some() { TaskState::Failed } else { TaskState::Running };
@@ -175,17 +171,10 @@ impl HostPlan {
             TaskKind::BeforeDeploy if origin == Origin::FirstStart => &[Step::BeforeDeploy, Step::Commit],
             TaskKind::BeforeDeploy => &[Step::BeforeDeploy, Step::Keep],
             TaskKind::Prepare => &[Step::Prepare, Step::Keep],
-            TaskKind::Load => &[Step::Keep],
-            TaskKind::Restart => &[],
-            TaskKind::RefreshFirst if self.profile().before_deploy => {
-                &[Step::CompareImage, Step::BeforeDeploy]
-            }
-            TaskKind::Refresh | TaskKind::RefreshFirst => &[Step::CompareImage],
+            // The SDK passes on none of the kinds that only stored rows have.
+            TaskKind::Load | TaskKind::Restart | TaskKind::Refresh | TaskKind::RefreshFirst => &[Step::Keep],
         });
-        let release = if is_replacement {
-            steps.extend(self.replacement_steps(&self.settings));
-            self.add_release(&version, self.cause_of_renewal())
-        } else if origin == Origin::FirstStart {
+        let release = if origin == Origin::FirstStart {
             self.add_release(&version, Cause::Start)
         } else {
             self.release_for_deploy(&version)
@@ -253,12 +242,6 @@ impl HostPlan {
         let release = job.release;
         match step {
             Step::Load => return self.load(release),
-            Step::CompareImage => {
-                if self.has_serving_image(release) {
-                    job.outcome.0 = TaskState::Unchanged;
-                    job.steps.retain(|step| *step != Step::BeforeDeploy && self.serving().is_none());
-                }
-            }
             Step::BeforeDeploy | Step::Prepare => {
                 if !std::mem::replace(&mut job.is_working, true) {
                     let version = self.releases[&release].version.clone();
@@ -370,7 +353,7 @@ impl HostPlan {
 
     /// Ends the task of a deploy that is over.
     pub(super) fn abandon_task(&mut self) {
-        let is_open = |job: &&mut Job| job.steps.contains(&Step::Keep) || job.steps.contains(&Step::Commit);
+        let is_open = |job: &&mut Job| job.steps.contains(&Step::Keep);
         if let Some(job) = self.job.as_mut().filter(|job| job.origin == Origin::Deploy).filter(is_open) {
             job.fail("its deploy has ended");
         }

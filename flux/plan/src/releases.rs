@@ -1,7 +1,7 @@
 //! Decides which release is wanted and which is the registry's candidate, and has them loaded.
 
 use flux_records::PinnedImage;
-use flux_records::follow::{CopyReport, CopyState, Profile};
+use flux_records::follow::{CopyReport, CopyState};
 
 use super::{Action, Cause, HostPlan, Work};
 
@@ -160,14 +160,10 @@ impl HostPlan {
 
     /// Returns why this host cannot try `version` in this deploy.
     fn objection(&self, version: &str) -> Option<String> {
-        let Profile { before_deploy, stop_first, worker, .. } = *self.profile();
-        let flags =
-            [(before_deploy, "--before-deploy"), (stop_first, "--stop-first"), (worker, "--port none")];
-        if self.assignment.orders.is_none() {
-            let (_, flag) = flags.into_iter().find(|(is_given, _)| *is_given)?;
-            return Some(format!("a deploy with {flag} needs feature level 5; upgrade the registry's nodes"));
-        }
-        (stop_first && !self.orders.stops_old && self.old_copy().is_some() && self.version() != version)
+        (self.profile().stop_first
+            && !self.orders.stops_old
+            && self.old_copy().is_some()
+            && self.version() != version)
             .then(|| "it has --stop-first, but the deploy began without it; deploy again".to_owned())
     }
 
@@ -188,7 +184,7 @@ impl HostPlan {
         release
     }
 
-    pub(super) fn cause_of_renewal(&self) -> Cause {
+    fn cause_of_renewal(&self) -> Cause {
         match self.orders.reverts {
             0 => Cause::Renewal(self.assignment.deploy_id),
             deploy => Cause::Revert(deploy),

@@ -271,25 +271,22 @@ fn rollback_takes_a_copy_that_is_on_standby_or_draining() {
 }
 
 #[test]
-fn restart_that_stops_first_holds_the_requests_until_a_copy_serves() {
+fn reload_that_stops_first_holds_the_requests_until_a_copy_serves() {
     let mut host = Host::serving(|it| it.profile.stop_first = true);
-    let restart = task(TaskKind::Restart, "v1");
-    assert_eq!([host.order("v1", None, 7, restart.clone()), host.finish()], ["prepare v1", ""]);
-    assert_eq!(host.order("v1", None, 7, Orders { may_stop: true, ..restart }), "force 1");
+    assert_eq!([host.reload(), host.finish()], ["prepare v1", ""]);
+    assert_eq!(host.order("v1", None, 0, Orders { may_stop: true, ..Orders::default() }), "force 1");
     assert_eq!([host.end(1), host.fail(2), host.end(2)], ["start 2 v1", "", "first 3 v1"]);
     assert!(host.plan.report().wants_pause);
-    host.ready(3);
-    assert_eq!((host.plan.report().wants_pause, host.task()), (false, Some(TaskState::Failed)));
+    assert_eq!(host.ready(3), "not reloaded");
+    assert!(!host.plan.report().wants_pause);
 }
 
 #[test]
-fn same_image_is_replaced_only_if_it_does_not_serve() {
+fn renewal_with_the_image_that_serves_is_unchanged() {
+    let load = Orders { next: Some(ReleaseId { generation: 5, image: None }), ..task(TaskKind::Load, "v1") };
     let mut host = Host::serving(|it| it.restarts = true);
-    assert_eq!(host.order("v1", None, 7, task(TaskKind::Refresh, "v1")), "");
+    assert_eq!(host.order("v1", None, 7, load), "");
     assert_eq!(host.task(), Some(TaskState::Unchanged));
-    let mut host = Host::serving(|it| it.restarts = true);
-    host.crash(1);
-    assert_eq!(host.order("v1", None, 7, task(TaskKind::Refresh, "v1")), "start 2 v1");
 }
 
 #[test]
@@ -335,17 +332,10 @@ fn task_id_that_a_rolled_back_registry_issues_again_is_a_new_task() {
 
 #[test]
 fn task_of_a_deploy_that_has_ended_is_not_begun() {
-    for kind in [TaskKind::Restart, TaskKind::BeforeDeploy] {
+    for kind in [TaskKind::Load, TaskKind::BeforeDeploy] {
         let mut host = Host::serving(|_| {});
         assert_eq!([host.order("v1", None, 0, task(kind, "v1")), host.states()], ["", "v1 Ready"]);
     }
-}
-
-#[test]
-fn older_registry_cannot_deploy_past_the_command() {
-    let mut host = Host::serving(|it| it.profile.before_deploy = true);
-    host.plan.assign(&assignment("", Some("v2"), 7, None));
-    assert_eq!([host.act(), host.states()], ["", "v1 Ready, v2 Failed"]);
 }
 
 #[test]

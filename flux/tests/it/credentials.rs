@@ -7,7 +7,6 @@ use flux_tls::{Identity, issue};
 use tokio::net::UnixDatagram;
 
 use crate::cli::{registryctl, run};
-use crate::fake::{Catalog, Node};
 use crate::within_deadline;
 
 #[tokio::test]
@@ -61,18 +60,6 @@ async fn unusable_credentials_are_usage_errors_that_hide_the_token() {
         let all = out + &err;
         assert!(exit == code && all.contains(text) && !all.contains("hunter2"), "{line}: {exit} {all}");
     }
-}
-
-#[tokio::test]
-async fn node_without_authentication_calls_still_serves_a_client_with_a_token() {
-    let catalog = Catalog::new("c1");
-    let node = Node::start(&catalog).await;
-    catalog.put("pay-1");
-    let url = node.url();
-    let (code, out, err) = run(registryctl(&["--endpoints", &url, "--token", "t", "history", "pay-1"])).await;
-    assert!(code == 0 && out.contains("registered") && !out.contains("IDENTITY"), "{code} {out} {err}");
-    let (code, _, err) = run(registryctl(&["--endpoints", &url, "--token", "t", "whoami"])).await;
-    assert!(code == 1 && err.contains("too old"), "{code} {err}");
 }
 
 #[tokio::test]

@@ -1,7 +1,7 @@
 //! Input that must be accepted however it is spelt, or rejected instead of being misread.
 
 use axum::Router;
-use flux::{Client, Code, Instance, WriteOptions};
+use flux::{Client, Instance, WriteOptions};
 use tokio::net::TcpListener;
 
 use crate::cli::{registryctl, run};
@@ -76,21 +76,4 @@ async fn control_and_bidirectional_characters_are_escaped() {
     assert!(!json.contains(['\u{9b}', '\u{202e}']), "{json}");
     let json: serde_json::Value = serde_json::from_str(&json).expect("the output is JSON");
     assert_eq!(json["instances"][0]["zone"], instance.zone);
-}
-
-/// The fake registry has only the released calls.
-#[tokio::test]
-async fn old_nodes_are_used_without_barriers() {
-    let catalog = Catalog::new("c1");
-    let url = Node::start(&catalog).await.url();
-    for transport in [flux::Transport::Grpc, flux::Transport::Rest] {
-        let client = Client::builder([&url]).transport(transport).build().expect("the URL is valid");
-        assert_eq!(client.participants().await.expect_err("there is no roster").code(), Code::Unimplemented);
-        let participant = client.participate("lb", None);
-        crate::within_deadline("the first catalog", participant.watch().next()).await;
-        let registration = client.register(Instance::new("pay", "h", 1).id("pay-1")).await.expect("valid");
-        assert_eq!(registration.ready().await.expect("no error").outcome, flux::BarrierOutcome::Unsupported);
-        registration.shutdown_within(flux::DEADLINE_DEFAULT).await.expect("no error");
-        assert!(catalog.log().ends_with(&["draining pay-1".to_owned(), "delete pay-1".to_owned()]));
-    }
 }

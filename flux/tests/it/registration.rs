@@ -128,15 +128,29 @@ async fn shutdown_drains_and_deregisters_once() {
 }
 
 #[tokio::test]
+async fn shutdown_outlasts_its_future_and_its_handle() {
+    let catalog = Catalog::new("c1");
+    let client = Client::connect([Node::start(&catalog).await.url()]).expect("a client");
+    let registration = client.register(instance()).await.expect("registered");
+    let (options, begun) = (ShutdownOptions { drain: flux::DRAIN_MIN * 3 }, Instant::now());
+    tokio::time::timeout(Duration::ZERO, registration.shutdown(options)).await.expect_err("it drains");
+    drop(registration);
+    eventually("it deregisters", DEADLINE, async || catalog.ids().is_empty()).await;
+    assert!(begun.elapsed() >= options.drain, "took {:?}", begun.elapsed());
+    assert_eq!(catalog.log(), ["register pay-h-80", "draining pay-h-80", "delete pay-h-80"]);
+}
+
+#[tokio::test]
 async fn each_write_has_its_own_sequence_number() {
     for transport in [Transport::Grpc, Transport::Rest] {
         let catalog = Catalog::new("c1");
         let node = Node::start(&catalog).await;
         let client = Client::builder([node.url()]).transport(transport).build().expect("a client");
         let registration = client.register(instance()).await.expect("registered");
+        registration.set_status(Status::Maintenance).await.expect("set");
         registration.shutdown(drain()).await.expect("deregistered");
         let (clients, numbers): (Vec<_>, Vec<_>) = catalog.idempotency_keys().into_iter().unzip();
-        assert_eq!(numbers, [1, 2, 3], "{transport}: register, draining, deregister");
+        assert_eq!(numbers, [1, 2, 3], "{transport}: register, maintenance, deregister");
         assert!(!clients[0].is_empty() && clients.iter().all(|client| *client == clients[0]), "{clients:?}");
     }
 }

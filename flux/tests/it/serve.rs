@@ -25,10 +25,10 @@ async fn an_unread_body_does_not_close_the_connection() {
     http::assert_survives_unread_body(stream, "POST /", 200).await;
 }
 
-/// The fake registry has no barriers, so it confirms no drain.
 #[tokio::test]
-async fn request_has_the_whole_deadline_without_a_confirmed_drain() {
+async fn request_has_the_whole_deadline_if_a_balancer_is_lost() {
     let node = Node::start(&Catalog::new("c1")).await;
+    node.set(|settings| settings.lost_balancer = Some("edge-1".to_owned()));
     let client = Client::connect([node.url()]).expect("a client");
     let arrived = CancellationToken::new();
     let signal = arrived.clone().cancelled_owned();

@@ -34,7 +34,7 @@ impl Consumer {
                     Update::Events { events, .. } => {
                         self.revisions.extend(events.iter().map(|event| event.revision))
                     }
-                    Update::Progress { revision } => assert!(*revision >= self.view.revision()),
+                    progress => assert!(progress.revision() >= self.view.revision()),
                 }
                 self.view.apply(&update);
             }
@@ -195,19 +195,15 @@ async fn fails_over_from_a_node_without_a_leader() {
 
 #[tokio::test]
 async fn another_cluster_with_lower_revisions_resets_the_view() {
-    let (old, new) = (Catalog::new("c1"), Catalog::new("c2"));
-    let (before, after) = (Node::start(&old).await, Node::start(&new).await);
-    let front = Middlebox::before(before.address, Mode::Pass).await;
-    let back = Middlebox::before(after.address, Mode::Refuse).await;
-    old.put_five();
-    new.put("pay-new");
-    let client = Client::connect([front.url.clone(), back.url.clone()]).expect("a client");
+    let catalog = Catalog::new("c1");
+    catalog.put_five();
+    let client = Client::connect([Node::start(&catalog).await.url()]).expect("a client");
     let mut consumer = Consumer::new(client.watch(None));
-    consumer.until_caught_up(&old).await;
-    back.set(Mode::Pass);
-    front.set(Mode::Refuse);
+    consumer.until_caught_up(&catalog).await;
+    catalog.lose_everything();
+    catalog.put("pay-new");
     consumer.until("the new cluster", |view| view.instances().keys().eq(["pay-new"])).await;
-    assert_eq!((consumer.view.revision(), consumer.resets), (1, 2));
+    assert_eq!((consumer.view.revision(), consumer.resets), (2, 2));
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use flux::{ErrorKind, Instance};
+use flux::{Code, Instance};
 
 use crate::artifacts::DENIED;
 use crate::history::{Entry, VALUE, service_of};
@@ -50,8 +50,8 @@ impl From<flux::Error> for CallError {
         Self {
             no_effect: error.had_no_effect(),
             code: error.code().as_str().into(),
-            message: match error.kind() {
-                ErrorKind::Unauthenticated | ErrorKind::PermissionDenied => format!("{DENIED}: {error}"),
+            message: match error.code() {
+                Code::Unauthenticated | Code::PermissionDenied => format!("{DENIED}: {error}"),
                 _ => error.to_string(),
             },
         }

@@ -235,7 +235,7 @@ async fn record_catalog(mut watch: flux::Watch, log: Log, stop: CancellationToke
                 log.add(Event::Snapshot { up: up.map(|instance| instance.id.clone()).collect() });
             }
             Update::Events { events, .. } => {
-                for flux::Event { revision, kind, instance } in events {
+                for flux::Event { revision, kind, instance, .. } in events {
                     let state = match (kind, instance.status) {
                         (EventKind::Put, Status::Up) => State::Up,
                         (EventKind::Put, Status::Draining) => State::Draining,
@@ -245,7 +245,7 @@ async fn record_catalog(mut watch: flux::Watch, log: Log, stop: CancellationToke
                     log.add(Event::Change(Change { revision, instance, reg_rev, state }));
                 }
             }
-            Update::Progress { .. } => {}
+            _ => {}
         }
     }
 }

@@ -51,6 +51,7 @@ pub(super) async fn through_flux(
                 (revision, Body::Events { revision, events })
             }
             flux::Update::Progress { revision } => (revision, Body::Progress { revision }),
+            other => panic!("the checker does not know {other:?}"),
         };
         transcript.write(body);
         position.send_replace(Some(revision));
@@ -183,6 +184,7 @@ fn event(event: &flux::Event) -> Event {
         flux::EventKind::Put => Change::Put,
         flux::EventKind::Delete => Change::Delete,
         flux::EventKind::Expire => Change::Expire,
+        other => panic!("the checker does not know {other:?}"),
     };
     Event { revision: event.revision, change, entry: entry(&event.instance) }
 }

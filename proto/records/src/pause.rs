@@ -32,22 +32,12 @@ pub enum PauseOwner {
     Operator,
     /// The registry's leader, for a deploy or for a supervisor that asks for it.
     Deploy,
-    /// `registryctl upgrade`.
-    Upgrade,
 }
 
 impl PauseOwner {
-    /// The longest wait in a pause of `upgrade`. Nodes of 0.1.2 store no other field that could name the owner, so this value
-    /// does. It can go once upgrades from 0.1.2 are no longer supported.
-    pub const UPGRADE_HOLD_MS: u32 = 300_007;
-
     /// Returns the owner of a row.
     pub fn of(row: &[u8]) -> PauseOwner {
-        match serde_json::from_slice::<Pause>(row) {
-            _ if row == Pause::OF_DEPLOY => PauseOwner::Deploy,
-            Ok(Pause::Paused { max_hold_ms: PauseOwner::UPGRADE_HOLD_MS }) => PauseOwner::Upgrade,
-            _ => PauseOwner::Operator,
-        }
+        if row == Pause::OF_DEPLOY { PauseOwner::Deploy } else { PauseOwner::Operator }
     }
 }
 

@@ -13,9 +13,6 @@ type Calls = BTreeMap<String, Call>;
 
 const HEAD: &str = "// @generated from proto/calls.yaml by `UPDATE=1 cargo test -p proto`.\n\n";
 
-/// The services that every released node has.
-const FIRST_SERVICES: [&str; 2] = ["Registry", "Admin"];
-
 #[test]
 fn generated_calls_are_current() {
     let (calls, _) = table::read();
@@ -109,10 +106,7 @@ fn requests(calls: &Calls) -> String {
     for (name, call) in calls {
         let (Some(sdk), Some(method)) = (&call.sdk, &call.method) else { continue };
         assert!(call.limit != "stream" || sdk.wait_ms.is_some(), "{name} can wait, so `sdk` needs `waitMs`");
-        let (request, message) = match &sdk.wrapper {
-            Some(wrapper) => (wrapper.clone(), "self.0"),
-            None => (format!("wire::{}", method.input().name()), "self"),
-        };
+        let request = format!("wire::{}", method.input().name());
         code += &format!(
             "
 impl Call for {request} {{
@@ -126,13 +120,12 @@ impl Request for {request} {{
             label: {label:?},
             is_read_only: {is_read_only},
             is_idempotent: {is_idempotent},
-            is_optional: {is_optional},
             configured_only: {configured_only},
             wait_ms: {wait_ms},
         }}
     }}
     fn protobuf(&self) -> Vec<u8> {{
-        {message}.encode_to_vec()
+        self.encode_to_vec()
     }}
     fn rest(&self) -> RestRequest {{
         {rest}
@@ -150,34 +143,32 @@ impl Request for {request} {{
                 Retry::Numbered => "!self.client.is_empty()",
                 Retry::Never => "false",
             },
-            is_optional = !FIRST_SERVICES.contains(&method.parent_service().name()),
             configured_only = sdk.configured_only,
             wait_ms = sdk.wait_ms.as_deref().unwrap_or("0"),
-            rest = rest_request(calls, name, sdk, message),
+            rest = rest_request(calls, name, sdk),
         );
     }
     code
 }
 
-/// Returns the expression that builds the REST request from the expression `message`.
-fn rest_request(calls: &Calls, name: &str, sdk: &Sdk, message: &str) -> String {
+/// Returns the expression that builds the REST request.
+fn rest_request(calls: &Calls, name: &str, sdk: &Sdk) -> String {
     let method = calls[name].method.as_ref().expect("the SDK sends only gRPC methods");
     if sdk.rest == Some(RestForm::Custom) {
         return format!("{}_over_rest(self)", snake(method.name()));
     }
-    let owner = sdk.via.as_deref().unwrap_or(name);
-    let route = calls.get(owner).and_then(|owner| routes(owner).next());
-    let (verb, path) = route.unwrap_or_else(|| panic!("{owner} has no REST route for the SDK's fallback"));
+    let route = routes(&calls[name]).next();
+    let (verb, path) = route.unwrap_or_else(|| panic!("{name} has no REST route for the SDK's fallback"));
     let in_path: Vec<_> =
         path.split('/').filter_map(|part| part.strip_prefix('{')?.strip_suffix('}')).collect();
-    let values = Vec::from_iter(in_path.iter().map(|field| format!("&{message}.{field}"))).join(", ");
-    let mut code = format!("RestRequest::new(&calls::{}, &[{values}])", constant(owner));
+    let values = Vec::from_iter(in_path.iter().map(|field| format!("&self.{field}"))).join(", ");
+    let mut code = format!("RestRequest::new(&calls::{}, &[{values}])", constant(name));
     if sdk.rest.is_none() && !matches!(verb, "GET" | "DELETE") {
-        return format!("{code}.json({}{message})", if sdk.wrapper.is_some() { "&" } else { "" });
+        return format!("{code}.json(self)");
     }
     for field in method.input().fields().filter(|field| !in_path.contains(&field.name())) {
         let getter = if matches!(field.kind(), Kind::Enum(_)) { "()" } else { "" };
-        code += &format!("\n            .query({0:?}, &{message}.{0}{getter})", field.name());
+        code += &format!("\n            .query({0:?}, &self.{0}{getter})", field.name());
     }
     code
 }

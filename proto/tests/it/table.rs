@@ -41,7 +41,7 @@ pub enum Protocol {
     Rest,
 }
 
-/// How the SDK sends a unary call. Functions and types are those of its `transport/call/custom.rs`.
+/// How the SDK sends a unary call. Functions are those of its `transport/call/custom.rs`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 pub struct Sdk {
@@ -53,11 +53,7 @@ pub struct Sdk {
     /// Whether the call is about one node, and so goes only to configured endpoints.
     #[serde(default)]
     pub configured_only: bool,
-    /// The call whose REST route to use, for a call without one.
-    pub via: Option<String>,
     pub rest: Option<RestForm>,
-    /// The type to send, if another call has the same request message.
-    pub wrapper: Option<String>,
 }
 
 /// Whether the SDK repeats a call whose outcome is unknown.

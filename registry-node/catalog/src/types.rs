@@ -15,7 +15,7 @@ use std::{collections::BTreeMap, fmt, sync::Arc, time::Duration};
 use compact_str::CompactString;
 use flux_records::{
     drain::MAINTENANCE_KEY,
-    slot::{ORDER_KEY, RETIRING_KEY, SLOT_KEY},
+    slot::{CLAIM_KEY, ORDER_KEY, RETIRING_KEY, SLOT_KEY},
 };
 use serde::{Deserialize, Serialize};
 
@@ -239,8 +239,8 @@ impl Spec {
         check_range("weight", self.weight, 1, WEIGHT_MAX.into())?;
         check_printable("zone", &self.zone)?;
         check_printable("version", &self.version)?;
-        // A client may send back a record with the keys that the catalog has added.
-        let added = [MAINTENANCE_KEY, SLOT_KEY, ORDER_KEY, RETIRING_KEY];
+        // A client may send back a record with the keys that the catalog has added. It turns a claim into one of those.
+        let added = [MAINTENANCE_KEY, CLAIM_KEY, SLOT_KEY, ORDER_KEY, RETIRING_KEY];
         let keys = self.metadata.iter().filter(|(key, _)| !added.contains(key)).count();
         if keys > limits.metadata_keys_max {
             let why = format!("has {keys} keys; at most {} are allowed", limits.metadata_keys_max);

@@ -26,7 +26,7 @@ fn instance(host: &str, version: &str) -> Instance {
 fn follow(client: &Client, name: &'static str) -> AbortOnDropHandle<()> {
     let client = client.clone();
     AbortOnDropHandle::new(tokio::spawn(async move {
-        let (mut follower, mut running) = (client.follow_deploys("web", name), Vec::new());
+        let (mut follower, mut running) = (client.supervise("web", name, Default::default()), Vec::new());
         loop {
             let assignment = follower.next().await;
             let version = if assignment.version.is_empty() { "v1" } else { &assignment.version };
@@ -206,6 +206,16 @@ async fn a_backup_keeps_the_versions_and_ends_a_running_deploy() {
         .await;
 }
 
+#[tokio::test]
+async fn copy_with_the_most_metadata_keys_still_gets_a_slot() {
+    let cluster = Cluster::start(1, &[]).await;
+    let client = Client::connect([&cluster.nodes[0].rest]).expect("a client");
+    let mut copy = instance("a", "v1").meta("flux.claim", "00000001/0/00000002/up/100");
+    copy.metadata.extend((0..64).map(|number| (format!("key-{number}"), String::new())));
+    let registration = client.register(copy).await.expect("the claim does not count as a key");
+    assert!(registration.instance().metadata.contains_key("flux.slot"));
+}
+
 /// Runs the installed worker `jobs` at `v1` on the host `a`. Every other version exits.
 fn supervise(client: &Client) -> AbortOnDropHandle<()> {
     let profile =
@@ -214,15 +224,21 @@ fn supervise(client: &Client) -> AbortOnDropHandle<()> {
     AbortOnDropHandle::new(tokio::spawn(async move {
         loop {
             let assignment = follower.next().await;
-            let orders = assignment.orders.clone().expect("the cluster has feature level 5");
+            let orders = assignment.orders.clone().expect("the leader sends orders");
+            let ready = |generation| {
+                let mut copy = CopyReport::new("v1", CopyState::Ready);
+                copy.generation = generation;
+                vec![copy; 2]
+            };
+            let renewed = orders.next.filter(|_| orders.renews).map(|next| ready(next.generation));
             let mut report = Report {
-                copies: vec![CopyReport::new("v1", CopyState::Ready); 2],
+                copies: [ready(orders.recorded.generation), renewed.unwrap_or_default()].concat(),
                 task: orders.task.map(|it| TaskReport {
                     id: it.id,
                     state: TaskState::Done,
                     detail: String::new(),
                 }),
-                notes: orders.checks.into_fields().0,
+                notes: Vec::from_iter((assignment.deploy_id != 0).then(|| "seen".to_owned())),
                 ..Report::default()
             };
             if let Some(version) = &assignment.candidate {
@@ -248,11 +264,12 @@ async fn orders_output_and_placements_pass_through_another_node_and_a_backup() {
     run(url, "deploy jbos v2", 0, r#"did you mean "jobs"?"#).await;
     run(url, "restart jbos", 6, "no `registryctl run` or `install` of jbos").await;
     run(url, "restart jobs --check login", 2, "--check takes paths").await;
-    run(url, "restart jobs --check /login", 0, "of 0.1.3 or earlier\nnote: a: /login").await;
+    run(url, "restart jobs --check /login", 6, "jobs is a worker").await;
+    run(url, "restart jobs --hold 0s", 0, "note: a: seen").await;
     run(url, "deploy jobs v2 --standby 1m", 6, "keep taking jobs").await;
     run(url, "deploy jobs v2", 7, "last output on a:\n  line 11\n").await;
     assert!(!run(url, "deploys -o json", 0, "exited with 1").await.out.contains("line 30"));
-    run(url, "restart jobs --detach", 0, "is running").await;
+    run(url, "restart jobs --hold 0s --detach", 0, "is running").await;
     run(url, "deploy jobs v3 --queue", 7, "rolled back v3").await;
 
     let dir = tempfile::tempdir().expect("a directory");

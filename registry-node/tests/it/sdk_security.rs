@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use flux::{
-    Builder, Client, Code, ErrorKind, Instance, ParticipantState, RegistrationState, Transport, View, Watch,
+    Builder, Client, Code, Instance, ParticipantState, RegistrationState, Transport, View, Watch,
     WriteOptions,
 };
 use flux_tls::issue::Request;
@@ -82,11 +82,11 @@ fn replace(path: &Path, contents: impl AsRef<[u8]>) {
 }
 
 /// Asserts that a call fails before its timeout with an access error, and returns the message.
-async fn denied<T>(kind: ErrorKind, call: impl Future<Output = Result<T, flux::Error>>) -> String {
+async fn denied<T>(code: Code, call: impl Future<Output = Result<T, flux::Error>>) -> String {
     let result = timeout(TEST_TIMEOUT, Box::pin(call)).await.expect("an error before the call's timeout");
     let error = result.map(drop).expect_err("no access");
-    let facts = (error.kind(), error.code(), error.is_retryable(), error.had_no_effect());
-    assert_eq!(facts, (kind, Code::InvalidArgument, false, true), "{error}");
+    let facts = (error.code(), error.is_retryable(), error.had_no_effect());
+    assert_eq!(facts, (code, false, true), "{error}");
     error.to_string()
 }
 
@@ -112,21 +112,21 @@ async fn both_protocols_use_tls_and_report_denials_at_once() {
         assert!(client.heartbeat("web", record.reg_rev).await.expect("a heartbeat").value);
         until_view_is(&mut client.watch(Some("web")), &mut View::default(), &["web"]).await;
         assert_eq!(client.whoami().await.expect("an identity").value.name, "web");
-        let history = client.audited_history("web", 1).await.expect("a history").value;
-        assert_eq!(history.identity(&history.history.changes[0]), Some("web"));
+        let history = client.history("web", 1).await.expect("a history").value;
+        assert_eq!(history.changes[0].identity.as_deref(), Some("web"));
 
-        let message = denied(ErrorKind::PermissionDenied, client.put(&instance("pay"), write())).await;
+        let message = denied(Code::PermissionDenied, client.put(&instance("pay"), write())).await;
         assert!(message.contains("register:pay"), "{message}");
-        denied(ErrorKind::PermissionDenied, client.backup()).await;
-        denied(ErrorKind::Unauthenticated, build(secured.builder()).register(instance("web"))).await;
+        denied(Code::PermissionDenied, client.backup()).await;
+        denied(Code::Unauthenticated, build(secured.builder()).register(instance("web"))).await;
         let unknown = build(secured.builder().token("flux_wrong"));
-        assert!(!denied(ErrorKind::Unauthenticated, unknown.list(None)).await.contains("flux_wrong"));
+        assert!(!denied(Code::Unauthenticated, unknown.list(None)).await.contains("flux_wrong"));
 
         let other_ca = Pki::new();
         let stranger = build(secured.builder().token(&web).ca_file(other_ca.ca()));
-        let message = denied(ErrorKind::Certificate, stranger.list(None)).await;
+        let message = denied(Code::Certificate, stranger.list(None)).await;
         assert!(message.contains("not signed by a trusted CA"), "{message}");
-        denied(ErrorKind::Certificate, stranger.pipeline().register(&instance("web"), write())).await;
+        denied(Code::Certificate, stranger.pipeline().register(&instance("web"), write())).await;
 
         let root = build(secured.builder().token(ROOT));
         root.create_token("brief", ["read"], Some(Duration::from_secs(60))).await.expect("a token");
@@ -136,13 +136,13 @@ async fn both_protocols_use_tls_and_report_denials_at_once() {
     }
 
     let pipeline = secured.builder().token(&web).build().expect("a client").pipeline();
-    denied(ErrorKind::PermissionDenied, pipeline.register(&instance("pay"), write())).await;
+    denied(Code::PermissionDenied, pipeline.register(&instance("pay"), write())).await;
     pipeline.register(&instance("web"), write()).await.expect("a granted write");
     let anonymous = secured.builder().build().expect("a client").pipeline();
-    denied(ErrorKind::Unauthenticated, anonymous.register(&instance("web"), write())).await;
+    denied(Code::Unauthenticated, anonymous.register(&instance("web"), write())).await;
 
     let plain = Client::builder([&secured.cluster.nodes[0].rest]).call_timeout(10 * TEST_TIMEOUT);
-    let message = denied(ErrorKind::Certificate, plain.build().expect("a client").list(None)).await;
+    let message = denied(Code::Certificate, plain.build().expect("a client").list(None)).await;
     assert!(message.contains("use https://"), "{message}");
 
     // A client that knows one node discovers the others, and reaches them over TLS.
@@ -169,7 +169,7 @@ async fn client_certificate_and_ca_file_reload() {
     });
     let all_fail_with = async |text: &str| {
         for client in &clients {
-            let message = denied(ErrorKind::Certificate, client.list(None)).await;
+            let message = denied(Code::Certificate, client.list(None)).await;
             assert!(message.contains(text), "{message}");
         }
     };
@@ -182,7 +182,7 @@ async fn client_certificate_and_ca_file_reload() {
     for client in &clients {
         client.list(None).await.expect("the new files are in use");
     }
-    let message = denied(ErrorKind::Certificate, builder().build().expect("a client").list(None)).await;
+    let message = denied(Code::Certificate, builder().build().expect("a client").list(None)).await;
     assert!(message.contains("requires a client certificate"), "{message}");
 }
 
@@ -241,7 +241,7 @@ async fn background_tasks_follow_the_token_file_and_log_a_denial_once() {
     root.revoke_token("second").await.expect("a revocation");
     let is_lost = || matches!(*registration.state().borrow(), RegistrationState::Lost { .. });
     until("a lost lease", async || is_lost() && logged("no access") >= 4).await;
-    assert_eq!(renew().await.expect_err("a revoked token").kind(), ErrorKind::Unauthenticated);
+    assert_eq!(renew().await.expect_err("a revoked token").code(), Code::Unauthenticated);
     let error = watches[0].0.access_error().borrow().clone().expect("an access error");
     assert!(error.to_string().contains("client.token"), "{error}");
 
@@ -297,6 +297,6 @@ async fn tls_client_does_not_follow_plain_members() {
         let other = Pki::new();
         let stranger = Client::builder([https(&cluster.nodes[follower])]).ca_file(other.ca()).build();
         let direct = stranger.expect("a client").for_member(&member, TEST_TIMEOUT).expect("an address");
-        denied(ErrorKind::Certificate, direct.status()).await;
+        denied(Code::Certificate, direct.status()).await;
     }
 }

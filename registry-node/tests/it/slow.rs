@@ -72,7 +72,8 @@ async fn new_clients_wait_for_a_slow_registry() {
     let uses = async |transport: Transport| {
         let (client, name) = (registry.client(transport), transport.to_string());
         let (instance, keys) = (Instance::new(&name, "127.0.0.1", 1), client.keys());
-        let (mut watch, mut follower) = (client.watch(None), client.follow_deploys(&name, "host"));
+        let (mut watch, mut follower) =
+            (client.watch(None), client.supervise(&name, "host", Default::default()));
         let (put, key, update, assignment) = tokio::join!(
             client.put(&instance, WriteOptions::default()),
             keys.put(&name, "value"),

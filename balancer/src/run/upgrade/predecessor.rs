@@ -21,7 +21,7 @@ const PROBES_TIMEOUT: Duration = Duration::from_secs(3);
 const PROBES_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long to wait for the registry before using the saved catalog. The old process may not have noticed that the registry
-/// is back, and up to 0.1.3 it does not save its catalog for an upgrade.
+/// is back.
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(2);
 
 const CANCELLED: &str = "the previous process has cancelled the upgrade or exited";

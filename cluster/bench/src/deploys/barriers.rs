@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use cluster::{Cluster, Kind};
-use flux::{Client, Instance, Participant, Update, WriteOptions};
+use flux::{Client, Instance, Participant, WriteOptions};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tokio::task::JoinSet;
 
@@ -76,9 +76,7 @@ async fn fill(client: &Client) -> Result<()> {
 async fn acknowledge(participant: Participant) {
     let mut watch = participant.watch();
     loop {
-        let (Update::Reset { revision, .. }
-        | Update::Events { revision, .. }
-        | Update::Progress { revision }) = watch.next().await;
+        let revision = watch.next().await.revision();
         participant.report(|report| report.set_revision(revision));
     }
 }

@@ -6,14 +6,13 @@ use std::sync::{Mutex, MutexGuard};
 use proto::registry::v1 as wire;
 use serde_json::{Value, json};
 
-/// The roster and the service settings. Until they are enabled, the registry acts as one without barriers.
+/// The roster and the service settings.
 #[derive(Default)]
 pub struct Deploys(Mutex<Roster>);
 
 /// What the registry knows of its one participant.
 #[derive(Clone, Debug, Default)]
 pub struct Roster {
-    pub(super) is_enabled: bool,
     /// The name of the balancer, while it is on the roster.
     pub name: Option<String>,
     /// The acknowledged catalog revision.
@@ -22,18 +21,11 @@ pub struct Roster {
     pub settings_revision: u64,
     /// `KIND: reason` by instance id.
     pub obstacles: BTreeMap<String, String>,
-    /// Each `traffic` setting that the service `web` has had. Their number is the settings revision.
-    pub(super) traffic: Vec<wire::ServiceSettings>,
-    /// The settings of the last [`Deploys::set_deploy`].
-    pub(super) deploy: Option<wire::SettingsEntry>,
+    /// Each entry that a test has set. The last one applies, and their number is the settings revision.
+    pub(super) settings: Vec<wire::SettingsEntry>,
 }
 
 impl Deploys {
-    /// Makes the registry support barriers and settings, as after an upgrade.
-    pub fn enable(&self) {
-        self.roster().is_enabled = true;
-    }
-
     /// Locks the roster.
     pub fn roster(&self) -> MutexGuard<'_, Roster> {
         self.0.lock().expect("no test panics while it holds the roster")
@@ -41,19 +33,14 @@ impl Deploys {
 
     /// Sets the shares of the service `web`, and returns the settings revision.
     pub fn set_traffic(&self, shares: Value) -> u64 {
-        let mut roster = self.roster();
-        roster
-            .traffic
-            .push(serde_json::from_value(json!({"service": "web", "traffic": shares})).expect("shares"));
-        roster.traffic.len() as u64
+        self.set_deploy(json!({"service": "web", "traffic": shares}))
     }
 
-    /// Sets the settings of a service, which may include a deploy, and returns the settings revision. Only gRPC serves them.
+    /// Sets the settings of a service, which may include a deploy, and returns the settings revision.
     pub fn set_deploy(&self, settings: Value) -> u64 {
         let mut roster = self.roster();
-        roster.deploy = Some(serde_json::from_value(settings).expect("a settings entry"));
-        roster.traffic.push(wire::ServiceSettings::default());
-        roster.traffic.len() as u64
+        roster.settings.push(serde_json::from_value(settings).expect("a settings entry"));
+        roster.settings.len() as u64
     }
 }
 

@@ -1,19 +1,15 @@
-//! The fake registry's gRPC services.
+//! The fake registry's calls for instances and members.
 
 use std::collections::BTreeMap;
-use std::sync::MutexGuard;
 use std::time::Duration;
 
 use proto::registry::v1 as wire;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Status, Streaming};
-use wire::admin_server::Admin;
-use wire::deploys_server::Deploys;
 use wire::registry_server::Registry;
 
-use super::deploys::Roster;
-use super::node::{Answer, Node, refused};
+use super::node::{Answer, Node, gone, refused, unimplemented};
 
 /// The progress interval of an idle stream. The API requires at least one message per second.
 const PROGRESS_EVERY: Duration = Duration::from_millis(200);
@@ -99,14 +95,7 @@ impl Registry for Node {
     }
 
     async fn history(&self, _: Request<wire::HistoryRequest>) -> Answer<wire::HistoryResponse> {
-        let events = self.catalog.lock().history.clone();
-        let changes =
-            events.into_iter().map(|event| wire::Change { event: Some(event), previous: None }).collect();
-        Ok(tonic::Response::new(wire::HistoryResponse {
-            header: self.header(),
-            changes,
-            ..Default::default()
-        }))
+        Err(unimplemented())
     }
 
     async fn list_services(
@@ -155,9 +144,20 @@ impl Registry for Node {
     }
 }
 
-#[tonic::async_trait]
-impl Admin for Node {
-    async fn status(&self, _: Request<wire::StatusRequest>) -> Answer<wire::StatusResponse> {
+impl Node {
+    pub(super) async fn instance_history(
+        self,
+        _: wire::HistoryRequest,
+    ) -> Answer<wire::InstanceHistoryResponse> {
+        let change = |wire::Event { revision, kind, instance, .. }| wire::HistoryChange {
+            event: Some(wire::HistoryEvent { revision, kind, instance, cause: None }),
+            previous: None,
+        };
+        let changes = self.catalog.lock().history.iter().cloned().map(change).collect();
+        Ok(wire::InstanceHistoryResponse { header: self.header(), changes, ..Default::default() }.into())
+    }
+
+    pub(super) async fn status(self, _: wire::StatusRequest) -> Answer<wire::StatusResponse> {
         self.enter()?;
         let settings = self.settings();
         let leads = settings.leader.is_some_and(|leader| leader.rest == self.url());
@@ -174,47 +174,18 @@ impl Admin for Node {
         Ok(status.into())
     }
 
-    async fn members(&self, _: Request<wire::MembersRequest>) -> Answer<wire::MembersResponse> {
+    pub(super) async fn members(self, _: wire::MembersRequest) -> Answer<wire::MembersResponse> {
         self.enter()?;
         Ok(wire::MembersResponse { header: self.header(), members: self.settings().members }.into())
     }
 
-    async fn add_learner(&self, _: Request<wire::AddLearnerRequest>) -> Answer<wire::MembersResponse> {
+    pub(super) async fn add_learner(self, _: wire::AddLearnerRequest) -> Answer<wire::MembersResponse> {
         Err(refused(tonic::Code::FailedPrecondition, "REFUSED", "it has another address: replace it"))
     }
 
-    async fn promote(&self, _: Request<wire::PromoteRequest>) -> Answer<wire::MembersResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
-    }
-
-    async fn remove_member(&self, _: Request<wire::RemoveMemberRequest>) -> Answer<wire::MembersResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
-    }
-
-    async fn transfer_leadership(
-        &self,
-        _: Request<wire::TransferLeadershipRequest>,
-    ) -> Answer<wire::TransferLeadershipResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
-    }
-
-    type BackupStream = ReceiverStream<Result<wire::BackupResponse, Status>>;
-
-    async fn backup(&self, _: Request<wire::BackupRequest>) -> Answer<Self::BackupStream> {
-        Err(Status::unimplemented("not supported by the fake"))
-    }
-
-    async fn restore(&self, _: Request<wire::RestoreRequest>) -> Answer<wire::RestoreResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
-    }
-
-    async fn snapshot(&self, _: Request<wire::SnapshotRequest>) -> Answer<wire::SnapshotResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
-    }
-
-    async fn release_leases(
-        &self,
-        _: Request<wire::ReleaseLeasesRequest>,
+    pub(super) async fn release_leases(
+        self,
+        _: wire::ReleaseLeasesRequest,
     ) -> Answer<wire::ReleaseLeasesResponse> {
         self.enter()?;
         if self.settings().drop_release_responses {
@@ -222,80 +193,6 @@ impl Admin for Node {
         }
         Ok(wire::ReleaseLeasesResponse { header: self.header(), released: 0 }.into())
     }
-}
-
-#[tonic::async_trait]
-impl Deploys for Node {
-    async fn join(&self, request: Request<wire::JoinRequest>) -> Answer<wire::JoinResponse> {
-        roster(self)?.name = Some(request.into_inner().name);
-        Ok(wire::JoinResponse { header: self.header() }.into())
-    }
-
-    async fn leave(&self, _: Request<wire::LeaveRequest>) -> Answer<wire::LeaveResponse> {
-        let found = roster(self)?.name.take().is_some();
-        Ok(wire::LeaveResponse { header: self.header(), found }.into())
-    }
-
-    async fn acknowledge(
-        &self,
-        request: Request<wire::AcknowledgeRequest>,
-    ) -> Answer<wire::AcknowledgeResponse> {
-        roster(self)?.acknowledge(request.into_inner());
-        let result = wire::acknowledge_response::Result::Accepted.into();
-        Ok(wire::AcknowledgeResponse { header: self.header(), result }.into())
-    }
-
-    async fn list_service_settings(
-        &self,
-        _: Request<wire::ListServiceSettingsRequest>,
-    ) -> Answer<wire::ListServiceSettingsResponse> {
-        let mut traffic = roster(self)?.traffic.clone();
-        let (settings_revision, settings) = (traffic.len() as u64, Vec::from_iter(traffic.pop()));
-        Ok(wire::ListServiceSettingsResponse { header: self.header(), settings, settings_revision }.into())
-    }
-
-    async fn list_participants(
-        &self,
-        _: Request<wire::ListParticipantsRequest>,
-    ) -> Answer<wire::ListParticipantsResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
-    }
-
-    async fn wait_ready(&self, _: Request<wire::WaitReadyRequest>) -> Answer<wire::BarrierResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
-    }
-
-    async fn drain(&self, _: Request<wire::DrainRequest>) -> Answer<wire::BarrierResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
-    }
-
-    async fn wait_settings(&self, _: Request<wire::WaitSettingsRequest>) -> Answer<wire::BarrierResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
-    }
-
-    async fn set_service_settings(
-        &self,
-        _: Request<wire::SetServiceSettingsRequest>,
-    ) -> Answer<wire::ServiceSettingsResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
-    }
-
-    async fn get_service_settings(
-        &self,
-        _: Request<wire::GetServiceSettingsRequest>,
-    ) -> Answer<wire::ServiceSettingsResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
-    }
-}
-
-fn roster(node: &Node) -> Result<MutexGuard<'_, Roster>, Status> {
-    Some(node.catalog.deploys().roster())
-        .filter(|roster| roster.is_enabled)
-        .ok_or_else(|| Status::unimplemented(""))
-}
-
-fn gone(id: &str) -> Status {
-    refused(tonic::Code::NotFound, "NOT_FOUND", &format!("{id} is not registered"))
 }
 
 async fn stream(node: Node, open: wire::WatchOpen, out: mpsc::Sender<Result<wire::WatchResponse, Status>>) {

@@ -64,6 +64,10 @@ pub struct Settings {
     pub stuck_at: Option<u64>,
     /// The reported time since the last leader contact.
     pub age_ms: u64,
+    /// Denies the calls with which supervisors follow deploys.
+    pub denies_supervisors: bool,
+    /// The name of a balancer that every barrier reports as lost.
+    pub lost_balancer: Option<String>,
     /// The number of calls answered.
     pub answered: usize,
 }
@@ -183,6 +187,15 @@ impl Node {
     pub(super) fn is_behind(&self, cluster_id: &str, min_revision: u64) -> bool {
         cluster_id == self.catalog.lock().cluster_id && min_revision > self.revision()
     }
+}
+
+pub(super) fn gone(id: &str) -> Status {
+    refused(tonic::Code::NotFound, "NOT_FOUND", &format!("{id} is not registered"))
+}
+
+/// The error for a call that no test needs.
+pub(super) fn unimplemented() -> Status {
+    refused(tonic::Code::Unimplemented, "UNIMPLEMENTED", "the fake registry lacks this call")
 }
 
 /// Builds an error that carries only a reason code.

@@ -11,21 +11,25 @@ use axum::{Json, Router};
 use proto::registry::v1 as wire;
 use tonic::Request;
 use tonic_types::StatusExt;
-use wire::admin_server::Admin;
-use wire::deploys_server::Deploys;
 use wire::registry_server::Registry;
-use wire::tables_server::Tables;
 
-use super::node::{Answer, Node, refused};
+use super::calls::EMPTY;
+use super::node::{Answer, Node, refused, unimplemented};
 
 type Params = Query<HashMap<String, String>>;
 
 pub(super) fn routes(node: Node) -> Router {
     let instance = put(put_instance).get(get_instance).delete(delete_instance);
-    Router::new()
+    let mut router = Router::new();
+    for route in EMPTY.iter().flat_map(|call| call.rest) {
+        router = router.route(route.path, get(async |State(node): State<Node>| json(node.empty())));
+    }
+    router
         .route("/v1/instances/{id}", instance)
         .route("/v1/instances/{id}/heartbeat", post(beat))
         .route("/v1/instances/{id}/status", put(put_status))
+        .route("/v1/instances/{id}/wait", post(wait_ready))
+        .route("/v1/instances/{id}/retire", post(retire))
         .route("/v1/instances", get(list))
         .route("/v1/services/{service}", get(list_service))
         .route("/v1/services", get(services))
@@ -37,13 +41,8 @@ pub(super) fn routes(node: Node) -> Router {
         .route("/v1/settings", get(settings))
         .route("/v1/tables/{table}/rows", get(read_rows))
         .route("/v1/reports", post(report))
-        .route("/v1/{*other}", axum::routing::any(async || no_such_path()))
+        .route("/v1/{*other}", axum::routing::any(async || json::<()>(Err(unimplemented()))))
         .with_state(node)
-}
-
-fn no_such_path() -> Response {
-    let problem = serde_json::json!({"code": "NO_SUCH_PATH", "retryable": false, "had_no_effect": true});
-    (StatusCode::NOT_FOUND, Json(problem)).into_response()
 }
 
 fn number(params: &Params, name: &str) -> u64 {
@@ -57,7 +56,6 @@ fn idempotency_key(params: &Params) -> (String, u64) {
 pub(super) fn json<T: serde::Serialize>(answer: Answer<T>) -> Response {
     match answer {
         Ok(answer) => Json(answer.into_inner()).into_response(),
-        Err(status) if status.code() == tonic::Code::Unimplemented => no_such_path(),
         Err(status) => {
             let info = status.get_details_error_info().expect("every error from the fake has details");
             let metadata = |key: &str| info.metadata.get(key).cloned().unwrap_or_default();
@@ -65,6 +63,7 @@ pub(super) fn json<T: serde::Serialize>(answer: Answer<T>) -> Response {
                 tonic::Code::NotFound => StatusCode::NOT_FOUND,
                 tonic::Code::FailedPrecondition => StatusCode::CONFLICT,
                 tonic::Code::Unauthenticated => StatusCode::UNAUTHORIZED,
+                tonic::Code::Unimplemented => StatusCode::NOT_IMPLEMENTED,
                 _ => StatusCode::SERVICE_UNAVAILABLE,
             };
             let problem = serde_json::json!({
@@ -134,11 +133,11 @@ async fn services(State(node): State<Node>) -> Response {
 }
 
 async fn members(State(node): State<Node>) -> Response {
-    json(Admin::members(&node, Request::new(wire::MembersRequest {})).await)
+    json(node.members(wire::MembersRequest {}).await)
 }
 
 async fn status(State(node): State<Node>) -> Response {
-    json(Admin::status(&node, Request::new(wire::StatusRequest {})).await)
+    json(node.status(wire::StatusRequest {}).await)
 }
 
 async fn poll(State(node): State<Node>, params: Params) -> Response {
@@ -157,19 +156,30 @@ async fn poll(State(node): State<Node>, params: Params) -> Response {
 }
 
 async fn join(State(node): State<Node>, Json(request): Json<wire::JoinRequest>) -> Response {
-    json(node.join(Request::new(request)).await)
+    json(node.join(request).await)
 }
 
 async fn leave(State(node): State<Node>) -> Response {
-    json(node.leave(Request::new(wire::LeaveRequest::default())).await)
+    json(node.leave(wire::LeaveRequest::default()).await)
 }
 
 async fn acknowledge(State(node): State<Node>, Json(request): Json<wire::AcknowledgeRequest>) -> Response {
-    json(node.acknowledge(Request::new(request)).await)
+    json(node.acknowledge(request).await)
 }
 
-async fn settings(State(node): State<Node>) -> Response {
-    json(node.list_service_settings(Request::new(wire::ListServiceSettingsRequest::default())).await)
+async fn wait_ready(State(node): State<Node>, Json(request): Json<wire::WaitReadyRequest>) -> Response {
+    json(node.wait_ready(request).await)
+}
+
+async fn retire(State(node): State<Node>, Json(request): Json<wire::RetireRequest>) -> Response {
+    json(node.retire(request).await)
+}
+
+async fn settings(State(node): State<Node>, params: Params) -> Response {
+    let mut request = wire::ListSettingsRequest::default();
+    request.after_revision = number(&params, "after_revision");
+    request.wait_ms = number(&params, "wait_ms") as u32;
+    json(node.list_settings(request).await)
 }
 
 async fn read_rows(State(node): State<Node>, Path(table): Path<String>, params: Params) -> Response {
@@ -177,9 +187,9 @@ async fn read_rows(State(node): State<Node>, Path(table): Path<String>, params: 
     let mut request = wire::ReadRowsRequest::default();
     (request.table, request.prefix, request.cursor) = (table, text("prefix"), text("cursor"));
     request.wait_ms = number(&params, "wait_ms") as u32;
-    json(node.read_rows(Request::new(request)).await)
+    json(node.read_rows(request).await)
 }
 
 async fn report(State(node): State<Node>, Json(request): Json<wire::ReportRequest>) -> Response {
-    json(node.report(Request::new(request)).await)
+    json(node.report(request).await)
 }

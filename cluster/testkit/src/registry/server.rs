@@ -11,19 +11,14 @@ use axum::{Json, Router};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
-use proto::registry::v1::{
-    admin_server::AdminServer, deploys_server::DeploysServer, registry_server::RegistryServer,
-    settings_server::SettingsServer, tables_server::TablesServer,
-};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_util::either::Either;
 use tokio_util::sync::CancellationToken;
-use tonic::service::Routes;
 
 use super::catalog::Catalog;
-use super::node::{Node, Settings, refused};
-use super::rest;
+use super::node::{Node, Settings, refused, unimplemented};
+use super::{calls, rest};
 use crate::ports::listen;
 
 impl Node {
@@ -54,12 +49,8 @@ impl Node {
     pub fn restart(&self) -> Node {
         let (listener, address) = listen(self.address);
         let node = Node { address, stop: CancellationToken::new(), ..self.clone() };
-        let grpc = Routes::new(RegistryServer::new(node.clone()))
-            .add_service(AdminServer::new(node.clone()))
-            .add_service(DeploysServer::new(node.clone()))
-            .add_service(SettingsServer::new(node.clone()))
-            .add_service(TablesServer::new(node.clone()));
-        let app = grpc.into_axum_router().merge(rest::routes(node.clone()));
+        let refuse = async || unimplemented().into_http::<axum::body::Body>();
+        let app = calls::routes(&node).merge(rest::routes(node.clone())).fallback(refuse);
         let (app, server) = (app.layer(middleware::from_fn_with_state(node.clone(), gateway)), node.clone());
         tokio::spawn(node.stop.clone().run_until_cancelled_owned(async move {
             // Dropping the set closes every connection.

@@ -7,13 +7,12 @@ use proto::registry::v1 as wire;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// The tables. Until they are enabled, the registry acts as one without them.
+/// The tables.
 #[derive(Default)]
 pub struct Tables(pub(super) watch::Sender<State>);
 
 #[derive(Default)]
 pub(super) struct State {
-    pub(super) is_enabled: bool,
     pub(super) is_unavailable: bool,
     /// Every change of each table. Their number is its revision.
     changes: BTreeMap<String, Vec<wire::TableRow>>,
@@ -76,11 +75,6 @@ impl TablesReport {
 }
 
 impl Tables {
-    /// Makes the registry support tables, as after an upgrade. Reports also need [`Deploys`](super::Deploys).
-    pub fn enable(&self) {
-        self.0.send_modify(|state| state.is_enabled = true);
-    }
-
     /// Makes reads of the tables fail, as on a node without a quorum, or lets them succeed again.
     pub fn set_unavailable(&self, is_unavailable: bool) {
         self.0.send_modify(|state| state.is_unavailable = is_unavailable);

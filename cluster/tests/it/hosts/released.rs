@@ -332,6 +332,16 @@ async fn run_the_commands(mut machine: Machine) {
     let hosts = machine.ctl("hosts").await.ok().out;
     assert_eq!(hosts.lines().filter(|line| line.contains("drained")).count(), 2, "{hosts}");
 
+    // Release 0.1.4 has set the address up without a guard.
+    if machine.path("etc/flux/float/ready").exists() {
+        let config = machine.read("etc/flux/float/keepalived.conf");
+        let warning = machine.ctl("hosts refresh").await.ok().err;
+        assert!(warning.contains("run `registryctl hosts float 192.0.2.1`"), "{warning}");
+        assert_eq!(machine.read("etc/flux/float/keepalived.conf"), config);
+        machine.ctl("hosts float 192.0.2.1").await.ok();
+        assert!(!machine.path("etc/flux/float/ready").exists());
+        assert!(machine.read("etc/flux/float/keepalived.conf").contains("track_file guard"));
+    }
     fs::remove_file(machine.path("etc/flux/float/takeover")).expect("the file exists");
     machine.ctl("hosts refresh").await.ok();
     let script = machine.read("etc/flux/float/takeover");

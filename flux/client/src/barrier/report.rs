@@ -45,9 +45,6 @@ pub enum BarrierOutcome {
     TimedOut,
     /// Draining would leave fewer than `min_ready` instances ready. The instance is still up.
     BudgetNotMet,
-    /// The registry's nodes are too old to have barriers. Only the methods of
-    /// [`Registration`](crate::Registration) report this as an outcome instead of an error.
-    Unsupported,
 }
 
 /// A participant that has not confirmed a barrier.
@@ -85,11 +82,6 @@ impl BarrierReport {
         let seconds = u32::try_from(MinDrainLeft::parse(&entry.reason)?.seconds).ok()?;
         Some(Duration::from_secs(seconds.into()))
     }
-
-    #[doc(hidden)]
-    pub fn unsupported() -> BarrierReport {
-        BarrierReport { outcome: BarrierOutcome::Unsupported, ..wire::BarrierResponse::default().into() }
-    }
 }
 
 impl From<wire::BarrierResponse> for BarrierReport {
@@ -123,9 +115,6 @@ impl fmt::Display for BarrierReport {
         match (self.outcome, &self.budget) {
             (BarrierOutcome::Confirmed, _) if self.confirmed == 1 => f.write_str("confirmed by 1 balancer"),
             (BarrierOutcome::Confirmed, _) => write!(f, "confirmed by {} balancers", self.confirmed),
-            (BarrierOutcome::Unsupported, _) => {
-                f.write_str("not confirmed, because the registry has no barriers")
-            }
             (BarrierOutcome::BudgetNotMet, Some(Budget { min_ready, ready })) => {
                 write!(f, "waiting for minReady: {} of {min_ready} other instances are ready", ready.len())
             }

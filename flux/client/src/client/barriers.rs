@@ -8,8 +8,7 @@ use serde::Serialize;
 
 use super::Client;
 use crate::barrier::Subject;
-use crate::settings::call;
-use crate::{Answer, Barrier, Code, Error, Participant, Settings, SettingsChange, SettingsWatch};
+use crate::{Answer, Barrier, Error, Participant, Settings, SettingsChange, SettingsWatch};
 
 /// An entry of the roster, as returned by [`Client::participants`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -59,7 +58,7 @@ impl ParticipantState {
     }
 }
 
-/// Deploys. These calls fail with [`Code::Unimplemented`] until all nodes of the registry support them.
+/// Barriers, the roster and the settings of services.
 impl Client {
     /// Returns a barrier that holds once the instance `id` is in rotation at every balancer that routes to it.
     pub fn ready_barrier(&self, id: &str) -> Barrier {
@@ -103,14 +102,14 @@ impl Client {
 
     /// Returns the settings of `service`, as the only entry of [`Settings::services`]. The read is linearizable.
     pub async fn service_settings(&self, service: &str) -> Result<Answer<Settings>, Error> {
-        let request = wire::GetServiceSettingsRequest { service: service.to_owned() };
-        Ok(call::<wire::GetSettingsRequest, _>(&self.dispatcher, request).await?.map(settings))
+        let mut request = wire::GetSettingsRequest::default();
+        request.service = service.to_owned();
+        Ok(self.dispatcher.call(request).await?.map(settings))
     }
 
     /// Returns the settings of all services that have any. The read is linearizable.
     pub async fn settings(&self) -> Result<Answer<Settings>, Error> {
-        let request = wire::ListServiceSettingsRequest::default();
-        let answer = call::<wire::ListSettingsRequest, _>(&self.dispatcher, request).await?;
+        let answer = self.dispatcher.call(wire::ListSettingsRequest::default()).await?;
         Ok(answer.map(|reply| Settings::new(reply.settings_revision, reply.settings)))
     }
 
@@ -120,28 +119,17 @@ impl Client {
         service: &str,
         change: SettingsChange,
     ) -> Result<Answer<Settings>, Error> {
-        let request = wire::SetServiceSettingsRequest {
-            service: service.to_owned(),
-            min_ready: change.min_ready,
-            clear_traffic: change.traffic.as_ref().is_some_and(|traffic| traffic.is_empty()),
-            traffic: change.traffic.unwrap_or_default(),
-            by: self.dispatcher.name.clone(),
-            why: self.why.to_string(),
-        };
-        let (internal, max_requests) = (change.internal, change.max_requests);
-        if change.min_drain.is_none()
-            && change.previous_traffic.is_none()
-            && (internal, max_requests) == (None, None)
-            && change.calls.is_empty()
-        {
-            return Ok(call::<wire::UpdateSettingsRequest, _>(&self.dispatcher, request)
-                .await?
-                .map(settings));
-        }
-        let mut request = wire::UpdateSettingsRequest::from(request);
-        let min_drain_ms = change.min_drain.map(|time| u32::try_from(time.as_millis()).unwrap_or(u32::MAX));
-        (request.min_drain_ms, request.internal, request.max_requests) =
-            (min_drain_ms, internal, max_requests);
+        let mut request = wire::UpdateSettingsRequest::default();
+        request.service = service.to_owned();
+        request.by.clone_from(&self.dispatcher.name);
+        request.why = self.why.to_string();
+        request.min_ready = change.min_ready;
+        request.min_drain_ms =
+            change.min_drain.map(|time| u32::try_from(time.as_millis()).unwrap_or(u32::MAX));
+        request.internal = change.internal;
+        request.max_requests = change.max_requests;
+        request.clear_traffic = change.traffic.as_ref().is_some_and(|traffic| traffic.is_empty());
+        request.traffic = change.traffic.unwrap_or_default();
         request.clear_previous_traffic = change.previous_traffic.as_ref().is_some_and(Vec::is_empty);
         request.previous_traffic = change.previous_traffic.into_iter().flatten().map(Into::into).collect();
         let calls = change.calls;
@@ -149,23 +137,8 @@ impl Client {
         request.retry = calls.retry.map(|retry| retry.to_string());
         request.add_prefix = calls.add_prefix;
         request.tcp_port = calls.tcp_port.map(u32::from);
-        request.tcp_tag.clone_from(&calls.tcp_tag);
-        let answer = self.dispatcher.call(request).await?.map(settings);
-        // An older node ignores the fields that it does not know.
-        let stored = answer.value.services.get(service).cloned().unwrap_or_default();
-        let ignored = [
-            ("minDrain", min_drain_ms.is_some_and(|ms| u128::from(ms) != stored.min_drain.as_millis())),
-            ("internal services", internal.is_some_and(|internal| internal != stored.internal)),
-            ("maxRequests", max_requests.is_some_and(|max| max != stored.max_requests)),
-            ("the settings of internal calls", stored.calls.with(&calls) != stored.calls),
-        ];
-        if let Some((name, _)) = ignored.iter().find(|(_, is_ignored)| *is_ignored) {
-            let message = format!(
-                "the registry is too old for {name}, and stored only the other settings: upgrade all its nodes"
-            );
-            return Err(Error::new(Code::Unimplemented, message).no_effect(Some(false)));
-        }
-        Ok(answer)
+        request.tcp_tag = calls.tcp_tag;
+        Ok(self.dispatcher.call(request).await?.map(settings))
     }
 
     /// Follows the settings of all services.

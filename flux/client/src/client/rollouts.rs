@@ -8,7 +8,6 @@ use proto::registry::v1 as wire;
 use tokio::time::{Instant, sleep};
 
 use super::Client;
-use crate::follower::require_level_5;
 use crate::{
     Answer, Code, Deploy, DeployChange, DeployOptions, DeployPhase, Error, Follower, Placement,
     ServiceDeploys,
@@ -22,7 +21,7 @@ const OUTAGE_MAX: Duration = Duration::from_secs(120);
 const QUEUE_INTERVAL: Duration = Duration::from_secs(2);
 const QUEUE_MAX: Duration = Duration::from_hours(6);
 
-/// Deploys of a version. These calls fail with [`Code::Unimplemented`] until all nodes of the registry support them.
+/// Deploys of a version.
 impl Client {
     /// Starts to deploy `version`, and returns at once. The registry completes the deploy by itself.
     ///
@@ -34,9 +33,6 @@ impl Client {
         version: &str,
         options: DeployOptions,
     ) -> Result<Answer<DeployChange>, Error> {
-        if let Some(flag) = options.level_5_flag() {
-            Box::pin(require_level_5(&self.dispatcher, service, flag)).await?;
-        }
         let mut request = options.0;
         (request.service, request.version) = (service.to_owned(), version.to_owned());
         (request.by, request.why) = (self.dispatcher.name.clone(), self.why.to_string());
@@ -55,7 +51,6 @@ impl Client {
         service: &str,
         options: DeployOptions,
     ) -> Result<Answer<DeployChange>, Error> {
-        Box::pin(require_level_5(&self.dispatcher, service, "restart")).await?;
         let (mut request, options) = (wire::RestartServiceRequest::default(), options.0);
         (request.service, request.checks, request.no_checks) =
             (service.to_owned(), options.checks, options.no_checks);
@@ -163,20 +158,14 @@ impl Client {
         }
     }
 
-    /// Follows the deploys of `service`, for a program that starts and stops its instances as `registryctl run --follow`
-    /// does. Users see it as `host`.
+    /// Follows the deploys of `service`, for `registryctl run`. Users see it as `host`. It is not part of the stable API.
     ///
     /// # Panics
     ///
     /// If called outside a Tokio runtime.
-    pub fn follow_deploys(&self, service: &str, host: &str) -> Follower {
-        Follower::begin(Arc::clone(&self.dispatcher), service, host, None)
-    }
-
-    /// Like [`Client::follow_deploys`], for `registryctl run`, which also takes orders. It is not part of the stable API.
     #[doc(hidden)]
     pub fn supervise(&self, service: &str, host: &str, profile: Profile) -> Follower {
-        Follower::begin(Arc::clone(&self.dispatcher), service, host, Some(profile))
+        Follower::begin(Arc::clone(&self.dispatcher), service, host, profile)
     }
 
     /// Like [`Client::supervise`], in the place of the follower `id`, which had a lower `generation`. The first has 0. It is
@@ -190,14 +179,7 @@ impl Client {
         id: &str,
         generation: u32,
     ) -> Follower {
-        Follower::resume(
-            Arc::clone(&self.dispatcher),
-            service,
-            host,
-            Some(profile),
-            id.to_owned(),
-            generation,
-        )
+        Follower::resume(Arc::clone(&self.dispatcher), service, host, profile, id.to_owned(), generation)
     }
 
     /// Keeps the lease of `record`, which has the `reg_rev` of an earlier registration. It is not part of the stable API.

@@ -1,6 +1,5 @@
 //! The client's calls for tokens and identities.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
@@ -8,8 +7,9 @@ use proto::registry::v1 as wire;
 use serde::Serialize;
 
 use super::Client;
-use crate::transport::call::HistoryWithIdentities;
-use crate::{Answer, Change, Code, Error, History};
+#[cfg(doc)]
+use crate::Code;
+use crate::{Answer, Error};
 
 /// A token without its secret, as returned by [`Client::tokens`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -51,26 +51,7 @@ pub struct Identity {
     pub expires_at_ms: Option<u64>,
 }
 
-/// A [`History`] with the identity that made each change, as returned by [`Client::audited_history`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct AuditedHistory {
-    /// The changes.
-    pub history: History,
-    /// The identities by revision.
-    identities: BTreeMap<u64, String>,
-}
-
-impl AuditedHistory {
-    /// Returns the token's name, `root` or `anonymous`. Unlike [`Change::by`], the caller cannot choose it. Returns
-    /// `None` if authentication was off, or if the registry made the change.
-    pub fn identity(&self, change: &Change) -> Option<&str> {
-        self.identities.get(&change.revision).map(String::as_str)
-    }
-}
-
-/// Tokens and identities. The token calls need the grant `admin`, and fail with [`Code::Unimplemented`] until all nodes
-/// of the registry support them.
+/// Tokens and identities. The token calls need the grant `admin`.
 impl Client {
     /// Creates a token with `grants`, such as `register:web`. It expires after `ttl`, or never for `None`.
     ///
@@ -121,20 +102,6 @@ impl Client {
     pub async fn whoami(&self) -> Result<Answer<Identity>, Error> {
         Ok(self.dispatcher.call(wire::WhoAmIRequest {}).await?.map(Into::into))
     }
-
-    /// Like [`Client::history`], and also returns the authenticated identity that made each change. A registry that is
-    /// too old to record identities returns none.
-    pub async fn audited_history(&self, id: &str, limit: u32) -> Result<Answer<AuditedHistory>, Error> {
-        let request = wire::HistoryRequest { id: id.to_owned(), limit, ..Default::default() };
-        match self.dispatcher.call(HistoryWithIdentities(request)).await {
-            Ok(answer) => Ok(answer.map(audited)),
-            Err(error) if error.code() == Code::Unimplemented => {
-                let answer = Box::pin(self.history(id, limit)).await?;
-                Ok(answer.map(|history| AuditedHistory { history, identities: BTreeMap::new() }))
-            }
-            Err(error) => Err(error),
-        }
-    }
 }
 
 #[doc(hidden)]
@@ -164,19 +131,4 @@ fn info(token: wire::TokenInfo) -> TokenInfo {
         expires_at_ms: Some(expires_at_ms).filter(|at| *at > 0),
         created_by,
     }
-}
-
-fn audited(reply: wire::InstanceHistoryResponse) -> AuditedHistory {
-    let wire::InstanceHistoryResponse { header, instance, changes: entries, more } = reply;
-    let (mut changes, mut identities) = (Vec::new(), BTreeMap::new());
-    for wire::HistoryChange { event, previous } in entries {
-        let Some(wire::HistoryEvent { revision, kind, instance, cause }) = event else { continue };
-        let wire::HistoryCause { by, why, at_ms, identity } = cause.unwrap_or_default();
-        if !identity.is_empty() {
-            identities.insert(revision, identity);
-        }
-        let cause = Some(wire::Provenance { by, why, at_ms });
-        changes.push(wire::Change { event: Some(wire::Event { revision, kind, instance, cause }), previous });
-    }
-    AuditedHistory { history: wire::HistoryResponse { header, instance, changes, more }.into(), identities }
 }

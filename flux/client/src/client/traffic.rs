@@ -143,8 +143,7 @@ pub struct TrafficPoint {
 }
 
 impl Client {
-    /// Returns the rate, failures and latency that the balancers have counted. Fails with
-    /// [`Code::Unimplemented`](crate::Code::Unimplemented) until all nodes of the registry support it.
+    /// Returns the rate, failures and latency that the balancers have counted.
     pub async fn traffic(&self, query: TrafficQuery) -> Result<Answer<Traffic>, Error> {
         Ok(self.dispatcher.call(query.0).await?.map(|reply| Traffic {
             services: reply.services.into_iter().map(service).collect(),

@@ -3,7 +3,7 @@ use std::fs;
 use super::*;
 
 fn denial() -> Error {
-    Error::from_registry("UNAUTHENTICATED", crate::Code::Internal, "the token is unknown")
+    Error::from_registry("UNAUTHENTICATED", Code::Internal, "the token is unknown")
 }
 
 fn load(token: TokenSource) -> Result<Credentials, Error> {
@@ -64,7 +64,7 @@ async fn denial_rereads_the_file_and_a_missing_file_keeps_the_token() {
     credentials.check_token_file().await;
     let missing = credentials.after_denial(&second, denial()).expect_err("no file");
     assert!(missing.to_string().contains("cannot read the token file"), "{missing}");
-    assert_eq!((missing.kind(), credentials.bearer()), (ErrorKind::Unauthenticated, second));
+    assert_eq!((missing.code(), credentials.bearer()), (Code::Unauthenticated, second));
 }
 
 #[test]

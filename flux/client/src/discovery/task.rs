@@ -18,7 +18,7 @@ const TICK: Duration = Duration::from_millis(100);
 /// The most health checks that run at once.
 const CHECKS_MAX: usize = 64;
 
-/// How long the first catalog waits for the settings, which name a version on trial. An old registry has none.
+/// How long the first catalog waits for the settings, which name a version on trial.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(1);
 
 enum Input {

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::leader_hint::Node;
 use crate::transport::Failure;
-use crate::{Code, Error, ErrorKind};
+use crate::{Code, Error};
 
 #[derive(Default)]
 pub(super) struct AttemptLog {
@@ -67,7 +67,7 @@ impl AttemptLog {
     /// may still serve the call, and the odd one may belong to another cluster.
     pub(super) fn certificate_error(&self) -> Option<&Error> {
         let errors = self.errors.iter().map(|(_, error)| error);
-        let mut refusals = errors.filter(|error| error.kind() == ErrorKind::Certificate);
+        let mut refusals = errors.filter(|error| error.code() == Code::Certificate);
         let is_common = 2 * refusals.clone().count() >= self.errors.len();
         refusals.next().filter(|_| is_common && !self.reached)
     }

@@ -38,8 +38,7 @@ impl Dispatcher {
         Ok(reply)
     }
 
-    /// Fails if `node` belongs to another cluster. It sends only a read, because a node of an earlier release would serve
-    /// any request.
+    /// Fails if `node` belongs to another cluster. It sends only a read, so the failure has had no effect.
     pub(super) async fn check_cluster(&self, node: &Node, transport: Transport) -> Result<(), Failure> {
         let (bearer, request) = (self.credentials().bearer(), wire::MembersRequest {});
         let asked = self.call_at_home(node, transport, &bearer, &request, self.lengthen(CHECK_TIMEOUT));

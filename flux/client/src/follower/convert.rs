@@ -153,9 +153,6 @@ fn task(from: wire::FollowerTask) -> Result<Task, Error> {
         Kind::BeforeDeploy => TaskKind::BeforeDeploy,
         Kind::Prepare => TaskKind::Prepare,
         Kind::Load => TaskKind::Load,
-        Kind::Restart => TaskKind::Restart,
-        Kind::Refresh => TaskKind::Refresh,
-        Kind::RefreshFirst => TaskKind::RefreshFirst,
         _ => {
             return Err(Error::invalid(format!("cannot do a task of kind {}: upgrade this host", from.kind)));
         }

@@ -6,7 +6,7 @@ fn home(addresses: &str, has_ca: bool) -> Arc<Home> {
 }
 
 /// A step is `ADDRESS=CLUSTER` for a node that checks requests, `ADDRESS<CLUSTER` for one that was recovered from the
-/// client's cluster, and `ADDRESS?CLUSTER` for one of an earlier release.
+/// client's cluster, and `ADDRESS?CLUSTER` for a response that names its cluster only in the body.
 fn meet(home: &Arc<Home>, steps: &str) -> String {
     for step in steps.split(' ') {
         let (address, id) = step.split_once(['=', '<', '?']).unwrap();
@@ -47,7 +47,7 @@ fn client_moves_only_to_a_cluster_that_has_replaced_its_own() {
         ("https://a https://b", true, "https://a=1 https://b=2", "1 https://b=2"),
         ("a b", false, "a=1 b?2", "1 b=2"),
         ("a b", false, "a?1 b=2", "1 b=2"),
-        ("a b", false, "a?1 b?2", "2"),
+        ("a b", false, "a?1 b?2", "1 b=2"),
     ] {
         assert_eq!(meet(&home(addresses, has_ca), steps), expected, "{addresses}: {steps}");
     }
@@ -92,8 +92,8 @@ fn certificate_is_enough_only_after_a_long_silence_of_the_home() {
             let now = began + Duration::from_secs(step[1..].parse().unwrap());
             match &step[..1] {
                 "-" => home.note_failure(now),
-                "+" => _ = home.observe(&home.configured[0], "1", Sign::Unchecked, now),
-                _ => _ = home.observe(&home.configured[1], "2", Sign::Refused, now),
+                "+" => _ = home.observe(&home.configured[0], "1", Sign::Named, now),
+                _ => _ = home.observe(&home.configured[1], "2", Sign::Named, now),
             }
         }
         assert_eq!(home.cluster().unwrap().id, expected, "{stranger} {has_ca}: {steps}");

@@ -106,7 +106,7 @@ impl KeyWatch {
     ///
     /// # Errors
     ///
-    /// Only errors that are not retryable, such as an [access error](crate::ErrorKind). The watch keeps its revision,
+    /// Only errors that are not retryable, such as an [access error](crate::Error::is_access_error). The watch keeps its revision,
     /// so the method can be called again.
     pub async fn next(&mut self) -> Result<KeyUpdate, Error> {
         let ended = || Err(Error::new(Code::Internal, "the runtime of the watch has shut down"));
@@ -161,7 +161,7 @@ struct Reader {
     selector: KeySelector,
     /// The cluster id and the revision of the last update.
     position: Option<(String, u64)>,
-    /// The history position of that revision. Empty below feature level 8.
+    /// The history position of that revision.
     history: String,
 }
 

@@ -14,7 +14,7 @@ const PROBLEMS_PER_CALL: usize = 150;
 const KEY_BYTES_MAX: usize = 1 << 10;
 const REASON_BYTES_MAX: usize = 512;
 
-/// The part of a [`Report`](super::Report) that only nodes with tables understand.
+/// The part of a [`Report`](super::Report) that is about tables.
 #[derive(Debug, Default)]
 pub(super) struct TablesReport {
     features: BTreeSet<String>,

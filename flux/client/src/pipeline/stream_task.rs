@@ -28,7 +28,7 @@ use crate::failover::{
 use crate::latency::{Latency, until};
 use crate::leader_hint::Node;
 use crate::transport::Failure;
-use crate::{Code, Error, ErrorKind, Transport};
+use crate::{Code, Error, Transport};
 
 /// The maximum number of calls in flight. The registry accepts 4,096 per stream.
 const IN_FLIGHT_MAX: usize = 2_048;
@@ -166,7 +166,7 @@ impl StreamTask {
                 }
                 Err(failure) => {
                     reached |= failure.reached;
-                    if failure.error.kind() == ErrorKind::Certificate {
+                    if failure.error.code() == Code::Certificate {
                         certificate_error.get_or_insert_with(|| failure.error.clone());
                     }
                     dispatcher.nodes().failed(&node, Instant::now());

@@ -1,11 +1,11 @@
 //! The methods of [`Registration`] that wait for the balancers.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::{Command, DRAIN_MIN, Registration, retirement};
+use super::{Command, DRAIN_MIN, Registration, ShutdownOptions, deadline, retirement};
 use crate::barrier::Subject;
 use crate::failover::cannot_serve;
 use crate::log::warn;
@@ -17,8 +17,7 @@ const REREGISTRATION_PAUSE: Duration = Duration::from_millis(200);
 impl Registration {
     /// Waits up to 30 s until the instance is in rotation at every balancer that routes to it.
     ///
-    /// A registry that is too old to have barriers returns [`BarrierOutcome::Unsupported`] at once. For another deadline,
-    /// use [`Client::ready_barrier`](crate::Client::ready_barrier).
+    /// For another deadline, use [`Client::ready_barrier`](crate::Client::ready_barrier).
     ///
     /// # Errors
     ///
@@ -33,7 +32,6 @@ impl Registration {
                     let message = format!("{id} is not ready after {DEADLINE_DEFAULT:?}: {report}");
                     return Err(Error::new(Code::Timeout, message).no_effect(Some(true)));
                 }
-                Err(error) if error.code() == Code::Unimplemented => return Ok(BarrierReport::unsupported()),
                 Err(error)
                     if matches!(error.code(), Code::NotFound | Code::Superseded) && !left.is_zero() =>
                 {
@@ -45,7 +43,7 @@ impl Registration {
     }
 
     /// Takes the instance out of rotation for good, and waits until no balancer has a request for it. Then stop the
-    /// server and call [`Registration::deregister`]. From feature level 10, no change of its status puts it back.
+    /// server and call [`Registration::deregister`]. No change of its status puts it back.
     ///
     /// The drain first waits while it would leave fewer than the service's `min_ready` instances ready, and goes ahead
     /// if `deadline` passes. See [`Barrier::deadline`]. It always waits [`DRAIN_MIN`] for balancers that confirm nothing.
@@ -105,11 +103,8 @@ impl Registration {
         if let Err(error) = &result
             && !cannot_serve(error)
         {
-            let unsupported = error.code() == Code::Unimplemented;
-            let fallback = self.request(Command::Announce).await;
-            if unsupported {
-                result = fallback.map(|()| BarrierReport::unsupported());
-            }
+            // The caller gets the error of the drain.
+            let _ = self.request(Command::Announce).await;
         }
         sleep_until(draining_since.unwrap_or_else(Instant::now) + DRAIN_MIN).await;
         result
@@ -122,7 +117,30 @@ impl Registration {
     ///
     /// As for [`Registration::shutdown`].
     pub async fn deregister(&self) -> Result<(), Error> {
-        self.end(Command::Deregister).await
+        self.shutting_down.cancel();
+        if !self.shutdown.is_completed() {
+            let _ = self.commands.send(Command::Deregister).await; // the task may have ended
+        }
+        self.result().await
+    }
+
+    /// Does the work of [`Registration::shutdown`].
+    pub(super) async fn drain_and_deregister(self, options: ShutdownOptions) {
+        let instance = self.instance();
+        let draining_since = OnceLock::new();
+        let observe = |_: &BarrierReport| _ = draining_since.set(Instant::now());
+        let drain = |time| self.retire(time, true, observe);
+        match deadline::drain_within(&self.dispatcher, &instance.service, deadline::of(&instance), drain)
+            .await
+        {
+            Ok(report) if report.is_confirmed() => {}
+            Ok(report) => warn!(id = instance.id, "deregistering although the drain timed out: {report}"),
+            Err(error) => warn!(id = instance.id, %error, "deregistering without a confirmed drain"),
+        }
+        // A drain that has reported no progress has lasted for the minimum time.
+        let drained_for = draining_since.get().map_or(DRAIN_MIN, Instant::elapsed);
+        sleep(options.drain.saturating_sub(drained_for)).await;
+        let _ = self.commands.send(Command::Deregister).await; // the task may have ended
     }
 
     /// Calls [`Registration::drain`] and then [`Registration::deregister`]. Unlike [`Registration::shutdown`], it respects

@@ -34,7 +34,7 @@ pub(crate) async fn drain_within<F: Future<Output = Result<BarrierReport, Error>
 
 /// Returns the longest response timeout of the requests at a draining instance of `service`, or zero if it is unknown.
 pub(crate) async fn response_timeout(dispatcher: &Dispatcher, service: &str) -> Duration {
-    // Only the setting covers callers without a balancer, and the balancers of release 0.1.5.
+    // Only the setting covers callers without a balancer.
     let (of_routes, of_setting) = tokio::join!(
         Box::pin(timeout_of_routes(dispatcher, service)),
         Box::pin(timeout_of_setting(dispatcher, service))
@@ -55,7 +55,8 @@ async fn timeout_of_routes(dispatcher: &Dispatcher, service: &str) -> Option<Dur
 }
 
 async fn timeout_of_setting(dispatcher: &Dispatcher, service: &str) -> Option<Duration> {
-    let request = wire::GetServiceSettingsRequest { service: service.to_owned() };
-    let reply = dispatcher.call(wire::GetSettingsRequest::from(request)).await.ok()?.value;
+    let mut request = wire::GetSettingsRequest::default();
+    request.service = service.to_owned();
+    let reply = dispatcher.call(request).await.ok()?.value;
     Some(Duration::from_millis(reply.settings?.response_timeout_ms.into()))
 }

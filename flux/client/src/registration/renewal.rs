@@ -1,7 +1,7 @@
 //! Describes the registration that replaces a lost record.
 
 use flux_records::drain::MAINTENANCE_KEY;
-use flux_records::slot::{CLAIM_KEY, METADATA_KEYS_MAX, ORDER_KEY, RETIRING_KEY, SLOT_KEY, SlotLabel};
+use flux_records::slot::{CLAIM_KEY, ORDER_KEY, RETIRING_KEY, SLOT_KEY, SlotLabel};
 
 use crate::{Instance, Status};
 
@@ -25,10 +25,7 @@ pub(super) fn as_owner(mut record: Instance) -> Instance {
 /// Like [`as_owner`], for an instance that is retiring.
 pub(super) fn as_retiring(record: Instance) -> Instance {
     let mut record = as_owner(record).status(Status::Draining);
-    // An older registry counts this key towards its limit.
-    if record.metadata.len() < METADATA_KEYS_MAX {
-        record.metadata.insert(RETIRING_KEY.to_owned(), "true".to_owned());
-    }
+    record.metadata.insert(RETIRING_KEY.to_owned(), "true".to_owned());
     record
 }
 

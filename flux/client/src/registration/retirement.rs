@@ -6,10 +6,9 @@ use std::time::Duration;
 use flux_records::released_texts::OWN_DRAIN_REASON;
 use proto::registry::v1 as wire;
 
-use super::level_9;
 use crate::barrier::Subject;
 use crate::failover::Dispatcher;
-use crate::{Barrier, BarrierReport, Code, Error, Instance};
+use crate::{Barrier, BarrierReport, Error, Instance};
 
 impl Dispatcher {
     /// Returns a request that ignores `min_ready` and does not wait.
@@ -31,15 +30,10 @@ pub(super) async fn wait(
     record: Arc<Instance>,
     deadline: Duration,
     force: bool,
-    mut progress: impl FnMut(&BarrierReport),
+    progress: impl FnMut(&BarrierReport),
 ) -> Result<BarrierReport, Error> {
     let barrier = Barrier::new(Arc::clone(dispatcher), Subject::Retired { id: record.id.clone() });
     let barrier = barrier.reg_rev(record.reg_rev).deadline(deadline);
     let barrier = if force { barrier.force() } else { barrier };
-    match barrier.clone().wait_with_progress(&mut progress).await {
-        Err(error) if error.code() == Code::Unimplemented => {
-            Box::pin(level_9::drain(&record.id, barrier, progress)).await
-        }
-        result => result,
-    }
+    barrier.wait_with_progress(progress).await
 }

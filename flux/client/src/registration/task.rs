@@ -4,7 +4,7 @@
 //! even if the registry is unreachable.
 
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use flux_records::released_texts::OWN_DRAIN_REASON;
@@ -14,10 +14,7 @@ use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
 
 use super::lease::{Lease, REGISTER_RETRY, Step};
-use super::{
-    Command, DRAIN_MIN, Registration, RegistrationState, ShutdownOptions, deadline, renewal, retirement,
-    stopped,
-};
+use super::{Command, Registration, RegistrationState, renewal, stopped};
 use crate::access_failures::AccessFailures;
 use crate::backoff::{retry_timeout, should_log};
 use crate::failover::{Dispatcher, final_error};
@@ -92,12 +89,12 @@ impl Registration {
             state: state.subscribe(),
             end: end.subscribe(),
             shutting_down: shutting_down.clone(),
+            shutdown: Once::new(),
         };
         let task = RegistrationTask {
             dispatcher,
             record,
             requested_status,
-            keeps_weight: false,
             lease,
             outcome_unknown: None,
             rng,
@@ -120,8 +117,6 @@ struct RegistrationTask {
     record: Instance,
     /// The status to re-register with. The record's status may be a maintenance that an operator has since ended.
     requested_status: Status,
-    /// Whether the weight stays if an operator registers the instance anew, which is the only way to change it.
-    keeps_weight: bool,
     lease: Lease,
     /// The send time of the first re-registration attempt that may have taken effect since the lease was lost.
     outcome_unknown: Option<Instant>,
@@ -152,19 +147,9 @@ impl RegistrationTask {
                     let given_up = || Err(stopped().no_effect(Some(false)));
                     let _ = answer.send(result.unwrap_or_else(given_up));
                 }
-                Event::Command(Some(Command::Shutdown(options))) => {
-                    drop(inbox);
-                    let result = self.shut_down(options).await;
-                    return self.stop(result);
-                }
-                Event::Command(Some(Command::Adopt(status, weight, answer))) => {
-                    self.requested_status = status;
-                    self.keeps_weight = true;
-                    self.set_record(self.record.clone().weight(weight));
-                    let _ = answer.send(Ok(()));
-                }
                 Event::Command(Some(Command::Retire(answer))) => {
-                    self.publish_state(RegistrationState::Draining);
+                    // After a failure, the drain uses the last known registration.
+                    let _ = Box::pin(self.find_registration()).await;
                     let _ = answer.send(Ok(()));
                 }
                 Event::Command(Some(Command::Reinstate(answer))) => {
@@ -177,7 +162,11 @@ impl RegistrationTask {
                     drop(inbox);
                     let result = match self.find_registration().await {
                         Ok(true) => self.deregister().await,
-                        other => other.map(drop),
+                        Ok(false) => {
+                            info!(id = %self.record.id, "shut down while not registered");
+                            Ok(())
+                        }
+                        Err(error) => Err(error),
                     };
                     return self.stop(result);
                 }
@@ -285,19 +274,16 @@ impl RegistrationTask {
 
     /// Registers the instance again, unless another process has taken its id since the lease was lost.
     async fn reclaim_id(&self) -> Result<Instance, Error> {
-        let take = async |expected, weight| {
-            let instance =
-                renewal::as_owner(self.record.clone().status(self.requested_status).weight(weight));
+        let take = async |expected| {
+            let instance = renewal::as_owner(self.record.clone().status(self.requested_status));
             register(&self.dispatcher, &instance, Some(expected), "lease lost", self.failures).await
         };
-        let refused = match take(0, self.record.weight).await {
+        let refused = match take(0).await {
             Err(error) if error.code() == Code::Precondition => error,
             taken => return taken,
         };
         let taken = match self.own_record().await {
-            Ok(Some(held)) => {
-                take(held.mod_rev, if self.keeps_weight { held.weight } else { self.record.weight }).await
-            }
+            Ok(Some(held)) => take(held.mod_rev).await,
             // The conflicting record has since been removed.
             Ok(None) => return Err(refused),
             Err(error) => Err(error),
@@ -351,62 +337,22 @@ impl RegistrationTask {
         Ok(())
     }
 
-    /// Retires the instance without waiting. A registry below feature level 10 can only set it to draining.
+    /// Retires the instance without waiting.
     async fn announce(&mut self) -> Result<(), Error> {
         let dispatcher = Arc::clone(&self.dispatcher);
         let request = dispatcher.retire(&self.record.id, self.record.reg_rev);
-        match self.with_heartbeats(Box::pin(dispatcher.call_with_timeout(request, ANNOUNCE_TIMEOUT))).await {
-            Err(error) if error.code() == Code::Unimplemented => {
-                return self.set_status(Status::Draining, ANNOUNCE_TIMEOUT).await;
-            }
-            result => result?,
-        };
+        self.with_heartbeats(Box::pin(dispatcher.call_with_timeout(request, ANNOUNCE_TIMEOUT))).await?;
         if self.record.status == Status::Up {
             self.set_record(self.record.clone().status(Status::Draining));
         }
         Ok(())
     }
 
-    async fn shut_down(&mut self, options: ShutdownOptions) -> Result<(), Error> {
-        if !self.find_registration().await? && Box::pin(self.reinstate()).await.is_err() {
-            return Ok(());
-        }
-        let drain = options.drain.max(DRAIN_MIN);
-        // The barrier also sets the status, but an old registry has no barriers.
-        let announced = match Box::pin(self.announce()).await {
-            Err(error) if matches!(error.code(), Code::NotFound | Code::Superseded) => {
-                Box::pin(self.reinstate()).await
-            }
-            result => result,
-        };
-        let Instance { id, service, .. } = self.record.clone();
-        if let Err(error) = announced {
-            warn!(id, %error, "failed to set the status to draining");
-        }
-        let dispatcher = Arc::clone(&self.dispatcher);
-        let deadline = deadline::of(&self.record);
-        let record = Arc::new(self.record.clone());
-        let confirmation = Box::pin(async {
-            let wait = |time| retirement::wait(&dispatcher, Arc::clone(&record), time, true, |_: &_| {});
-            match deadline::drain_within(&dispatcher, &service, deadline, wait).await {
-                Ok(report) if report.is_confirmed() => {}
-                Ok(report) => warn!(id, "deregistering although the drain timed out: {report}"),
-                Err(error) if error.code() == Code::Unimplemented => {}
-                Err(error) => warn!(id, %error, "deregistering without a confirmed drain"),
-            }
-        });
-        self.with_heartbeats(async { tokio::join!(sleep(drain), confirmation) }).await;
-        self.deregister().await
-    }
-
     /// Starts the shutdown. Returns whether there is a registration to end.
     async fn find_registration(&mut self) -> Result<bool, Error> {
         self.publish_state(RegistrationState::Draining);
         if self.lease.reg_rev().is_none() {
-            let Some(sent_at) = self.outcome_unknown else {
-                info!(id = %self.record.id, "shut down while not registered");
-                return Ok(false);
-            };
+            let Some(sent_at) = self.outcome_unknown else { return Ok(false) };
             // An unanswered attempt may have registered the instance with an unknown `reg_rev`, or may still be in
             // flight. This write is ordered after that attempt. It removes nothing, because it carries the lost
             // `reg_rev`.

@@ -12,12 +12,12 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Position, Row, Table, TableUpdate};
+use crate::Error;
 use crate::access_failures::AccessFailures;
 use crate::backoff::retry_pause;
 use crate::failover::Dispatcher;
 use crate::log::debug;
 use crate::positions::{Delivery, Feed, Positions};
-use crate::{Code, Error};
 
 /// How long a poll waits for a change. It also bounds the time spent on a node that is cut off from the leader.
 const POLL_WAIT_MS: u32 = 2_000;
@@ -25,8 +25,8 @@ const POLL_WAIT_MS: u32 = 2_000;
 /// The minimum interval between polls.
 const POLL_GAP: Duration = Duration::from_millis(10);
 
-/// How often a registry that has no tables or denies access is polled, to notice a change.
-const UNSUPPORTED_PAUSE: Duration = Duration::from_secs(2);
+/// How often a registry that denies access is polled, to notice a change.
+const DENIED_PAUSE: Duration = Duration::from_secs(2);
 
 /// Reads a table's changes in order.
 pub(super) struct Reader {
@@ -93,7 +93,7 @@ impl Reader {
 
 /// Follows a table. Created by [`Client::watch_table`](crate::Client::watch_table).
 ///
-/// It delivers nothing while the registry is unavailable or too old to have tables. Drop it to stop it.
+/// It delivers nothing while the registry is unavailable. Drop it to stop it.
 #[derive(Debug)]
 pub struct TableWatch {
     updates: mpsc::Receiver<(TableUpdate, Delivery)>,
@@ -125,7 +125,7 @@ impl TableWatch {
         self.is_denied.load(Ordering::Relaxed)
     }
 
-    /// Returns a token that is cancelled once the registry has denied access, or has turned out to be too old.
+    /// Returns a token that is cancelled once the registry has denied access.
     pub fn refusal(&self) -> CancellationToken {
         self.refusal.child_token()
     }
@@ -170,12 +170,7 @@ async fn follow(
                 access_failures.log(table, &error);
                 is_denied.store(true, Ordering::Relaxed);
                 refusal.cancel();
-                sleep(UNSUPPORTED_PAUSE).await;
-            }
-            Err(error) if error.code() == Code::Unimplemented => {
-                debug!(table, %error, "the registry has no tables");
-                refusal.cancel();
-                sleep(UNSUPPORTED_PAUSE).await;
+                sleep(DENIED_PAUSE).await;
             }
             Err(error) => {
                 debug!(table, %error, "failed to read a table");

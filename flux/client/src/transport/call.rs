@@ -14,7 +14,6 @@ use proto::registry::v1 as wire;
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;
 
-pub(crate) use self::custom::HistoryWithIdentities;
 use super::rest_request::Request as RestRequest;
 
 /// A request message, with the type of its response.
@@ -41,8 +40,6 @@ pub struct Policy {
     pub(crate) is_read_only: bool,
     /// Whether sending the request twice has the same effect as sending it once.
     pub(crate) is_idempotent: bool,
-    /// Whether older nodes lack the call.
-    pub(crate) is_optional: bool,
     /// Whether the call addresses a specific node, and so must go only to configured endpoints.
     pub(crate) configured_only: bool,
     /// How long the node may wait before it responds. This time is added to the call's timeouts.

@@ -263,8 +263,7 @@ fn not_a_registry(evidence: &str) -> Failure {
 /// Converts an error response from the registry or from a proxy.
 fn parse_error(status: StatusCode, body: &[u8]) -> Failure {
     let Ok(problem) = serde_json::from_slice::<Problem>(body) else {
-        let failure = not_a_registry(&format!("received {status} from a proxy or another server"));
-        return Failure { unknown_call: status == StatusCode::NOT_FOUND, ..failure };
+        return not_a_registry(&format!("received {status} from a proxy or another server"));
     };
     let message = if problem.detail.is_empty() { problem.title } else { problem.detail };
     if problem.code == "TLS_REQUIRED" {
@@ -277,7 +276,7 @@ fn parse_error(status: StatusCode, body: &[u8]) -> Failure {
             .retryable(Some(problem.retryable))
             .no_effect(Some(problem.had_no_effect)),
         reached: true,
-        unknown_call: problem.code == "NO_SUCH_PATH",
+        unknown_call: false,
         leader: Node::from_urls(&leader.grpc, &leader.rest),
     }
 }

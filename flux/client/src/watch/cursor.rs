@@ -21,7 +21,7 @@ pub(crate) struct Cursor {
     cluster_id: String,
     /// All events up to this revision have been delivered.
     revision: u64,
-    /// The history position of that revision. Empty below feature level 8.
+    /// The history position of that revision.
     history: String,
     /// The instances received so far of an incomplete snapshot.
     snapshot: Option<Vec<Arc<Instance>>>,

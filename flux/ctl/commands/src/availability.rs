@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use flux_client::{Code, Error, Placement};
+use flux_client::{Error, Placement};
 use flux_records::Digests;
 use flux_records::follow::{HANGS_PERIOD, RESTARTS_PERIOD};
 use flux_session::Session;
@@ -26,17 +26,10 @@ pub(crate) struct Availability {
     pub unserved: Option<UnservedRoutes>,
 }
 
-/// An older registry has no such services.
 pub(crate) async fn read(session: &Session<'_>) -> Result<Services, Error> {
-    let both = async {
-        let placements = Box::pin(reported_placements(session, None)).await?;
-        Ok::<_, Error>((placements, Box::pin(session.call(ListUnservedRoutesRequest::default())).await?))
-    };
+    let placements = Box::pin(reported_placements(session, None)).await?;
+    let unserved = Box::pin(session.call(ListUnservedRoutesRequest::default())).await?;
     let mut services = Services::new();
-    let (placements, unserved) = match both.await {
-        Err(error) if error.code() == Code::Unimplemented => return Ok(services),
-        both => both?,
-    };
     for placement in placements {
         services.entry(placement.service.clone()).or_default().placements.push(placement);
     }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use flux_client::internal::call;
-use flux_client::{Answer, Client, Code, Error, ParticipantInfo, ParticipantState};
+use flux_client::{Answer, Client, Error, ParticipantInfo, ParticipantState};
 use flux_records::LostBalancers;
 use flux_session::output::{line, table};
 use flux_session::registry::host_list::{fetch_brief, has_role};
@@ -52,10 +52,7 @@ pub(crate) async fn run(session: &mut Session<'_>, what: &Balancers) -> Result<(
 /// Lists the roster, including the hosts' balancers that have stopped.
 pub(crate) async fn with_stopped(client: &Client) -> Result<Answer<Vec<ParticipantInfo>>, Error> {
     let mut roster = client.participants().await?;
-    let absent = match Box::pin(call(client, wire::ListAbsentBalancersRequest::default())).await {
-        Err(error) if error.code() == Code::Unimplemented => Vec::new(),
-        answer => answer?.value.balancers,
-    };
+    let absent = Box::pin(call(client, wire::ListAbsentBalancersRequest::default())).await?.value.balancers;
     for balancer in absent.into_iter().filter(|it| it.stopped) {
         // It may have stopped between the two calls.
         roster.value.retain(|it| it.id != balancer.id);
@@ -76,9 +73,7 @@ pub(crate) async fn with_stopped(client: &Client) -> Result<Answer<Vec<Participa
 /// Lists the balancers, without the clients that balance for one service. If that fails, it warns and returns none.
 async fn list(session: &Session<'_>) -> Vec<ParticipantInfo> {
     let roster = Box::pin(session.client.participants()).await.map(|answer| answer.value);
-    if let Err(error) = &roster
-        && error.code() != Code::Unimplemented
-    {
+    if let Err(error) = &roster {
         session.log(&format!("warning: cannot find out whether a balancer is lost: {error}"));
     }
     roster.into_iter().flatten().filter(|participant| participant.service.is_empty()).collect()

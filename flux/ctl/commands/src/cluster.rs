@@ -146,7 +146,8 @@ async fn status(session: &mut Session<'_>) -> Result<(), CliError> {
     session.print(&session.output.cluster(&answer.cluster_id, &statuses))?;
     // These nodes may be healthy: this client may not ask them, or does not trust them.
     let errors = statuses.iter().filter_map(|status| status.status.as_ref().err());
-    let mut refusals = errors.filter(|error| error.code() == Code::InvalidArgument);
+    let mut refusals =
+        errors.filter(|error| error.code() == Code::InvalidArgument || error.is_access_error());
     if statuses.iter().any(is_leader) {
         refusals.for_each(|error| session.log(&format!("warning: {error}")));
         return Ok(());
@@ -170,7 +171,10 @@ async fn status(session: &mut Session<'_>) -> Result<(), CliError> {
 async fn join(session: &mut Session<'_>, url: &str) -> Result<Answer<Vec<Member>>, CliError> {
     let node = identify_new_node(session, url).await?;
     let members = members(session).await?;
-    let is_same_node = |member: &Member| *member == Member { role: member.role, ..node.clone() };
+    let is_same_node = |member: &Member| {
+        (member.id, &member.name) == (node.id, &node.name)
+            && [&member.peer, &member.grpc, &member.rest] == [&node.peer, &node.grpc, &node.rest]
+    };
     if members.value.iter().any(is_same_node) {
         session.log(&format!("node {} is already a member", node.id));
         return Ok(members);
@@ -451,7 +455,7 @@ async fn identify_new_node(session: &mut Session<'_>, url: &str) -> Result<Membe
     };
     let answer = ask.await.map_err(|error| CliError::Call { what: what(), error, hint: hint.to_owned() })?;
     let Some(node) = answer.value.node else {
-        return Err(CliError::Other(format!("{}: its version is too old; upgrade it", what())));
+        return Err(CliError::Other(format!("{}: its status lacks its addresses", what())));
     };
     let ours = members(session).await?.cluster_id;
     if answer.cluster_id != ours {

@@ -59,7 +59,7 @@ fn has_only_recorded(deploy: &Deploy) -> bool {
 }
 
 fn is_refused<T>(result: &Result<T, Error>) -> bool {
-    result.as_ref().is_err_and(Error::is_for_lost_balancers)
+    result.as_ref().is_err_and(|error| error.code() == Code::LostBalancers)
 }
 
 /// A version may be recorded before its service exists, so a misspelt name is no error.
@@ -171,7 +171,7 @@ async fn latest(session: &Session<'_>, service: &str) -> Result<Deploy, CliError
 /// Converts the result of a change. The registry's refusals name their own remedy.
 fn accepted(result: Result<Answer<DeployChange>, Error>, failure: String) -> Result<DeployChange, CliError> {
     result.map(|answer| answer.value).map_err(|error| match error.code() {
-        _ if error.is_for_lost_balancers() => {
+        Code::LostBalancers => {
             CliError::TimedOut { what: format!("{failure}: {error}"), hint: String::new() }
         }
         Code::Precondition => CliError::Refused { what: format!("{failure}: {error}"), hint: String::new() },

@@ -24,7 +24,7 @@ use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use flux_client::internal;
-use flux_client::{Client, Code, Error, ErrorKind, Member, TrafficQuery};
+use flux_client::{Client, Code, Error, Member, TrafficQuery};
 use flux_session::output::console::printable;
 use flux_session::output::{line, unix_ms};
 use flux_session::registry::host_list;
@@ -222,8 +222,7 @@ async fn examine_once(session: &Session<'_>, unchecked: Severity) -> (Vec<Entry>
             (absent_hosts::group(findings, &states), basis)
         }
         Err(error) => {
-            let is_silent =
-                matches!(error.code(), Code::Unavailable | Code::Timeout) && error.kind() == ErrorKind::Other;
+            let is_silent = matches!(error.code(), Code::Unavailable | Code::Timeout);
             let (_, message, mut remedy) =
                 CliError::call("cannot list the nodes", error).explain(&session.endpoints);
             if let Some(of_ssh) = session.ssh.as_ref().and_then(SshTunnel::remedy).filter(|_| is_silent) {

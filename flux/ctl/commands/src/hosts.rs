@@ -2,7 +2,6 @@
 
 mod addresses;
 mod drain;
-mod level_8;
 mod resume;
 mod safety;
 

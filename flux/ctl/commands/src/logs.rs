@@ -66,10 +66,7 @@ pub(crate) async fn run(session: &mut Session<'_>, what: &Logs) -> Result<(), Cl
     }
     print(session, what, entries, what.tail)?;
     let missing = (!silent.is_empty()).then(|| CliError::TimedOut {
-        what: format!(
-            "the output of {} is missing: the supervisor is stopped, unreachable or too old",
-            list(&silent)
-        ),
+        what: format!("the output of {} is missing: the supervisor is stopped or unreachable", list(&silent)),
         hint: format!(
             "on that host, an installed service has its output in `{journalctl}`",
             journalctl = command!("journalctl -u flux-run@{}", what.service),

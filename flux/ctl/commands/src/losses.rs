@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use flux_client::{Code, Error};
+use flux_client::Error;
 use flux_session::Session;
 use futures_util::future::LocalBoxFuture;
 use proto::registry::v1::{ListLossesRequest, Loss};
@@ -12,23 +12,19 @@ use tokio::time::{Instant, sleep};
 const CONFIRMATION_WAIT: Duration = Duration::from_secs(6);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Lists the losses of one service, or of all, without the instances and workers at `addresses`. Returns `None` if the
-/// cluster has a node of 0.1.4 or earlier.
+/// Lists the losses of one service, or of all, without the instances and workers at `addresses`.
 pub fn read<'a>(
     session: &'a Session<'_>,
     service: Option<&str>,
     addresses: impl IntoIterator<Item = String>,
-) -> LocalBoxFuture<'a, Result<Option<Vec<Loss>>, Error>> {
+) -> LocalBoxFuture<'a, Result<Vec<Loss>, Error>> {
     let mut request = ListLossesRequest::default();
     request.service = service.unwrap_or_default().to_owned();
     request.hosts = addresses.into_iter().filter(|address| !address.is_empty()).collect();
     Box::pin(async move {
         let end = Instant::now() + CONFIRMATION_WAIT;
         loop {
-            let losses = match Box::pin(session.call(request.clone())).await {
-                Err(error) if error.code() == Code::Unimplemented => return Ok(None),
-                answer => answer?.value.losses,
-            };
+            let losses = Box::pin(session.call(request.clone())).await?.value.losses;
             match losses.iter().find(|loss| loss.uncertain) {
                 Some(loss) if Instant::now() < end => {
                     session.console.progress(&format!(
@@ -37,7 +33,7 @@ pub fn read<'a>(
                     ));
                     sleep(POLL_INTERVAL).await;
                 }
-                _ => return Ok(Some(losses)),
+                _ => return Ok(losses),
             }
         }
     })

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
+use flux_client::Error;
 use flux_client::tables::{Table, TableOutcome};
-use flux_client::{Code, Error};
 use flux_input::command;
 use flux_records::PauseOwner;
 use flux_session::flags::instance::Reason;
@@ -111,11 +111,8 @@ pub fn owner<'a>(
 }
 
 async fn read_row(session: &Session<'_>, service: &str) -> Result<Option<Vec<u8>>, Error> {
-    match session.client.read_table(Table::Pauses, service).await {
-        Ok(mut table) => Ok(table.rows.remove(service).flatten().map(|row| row.value.to_vec())),
-        Err(error) if error.code() == Code::Unimplemented => Ok(None),
-        Err(error) => Err(error),
-    }
+    let mut table = session.client.read_table(Table::Pauses, service).await?;
+    Ok(table.rows.remove(service).flatten().map(|row| row.value.to_vec()))
 }
 
 async fn change(

@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use flux_client::ErrorKind;
+use flux_client::Code;
 use flux_client::internal::{Sources, TokenSource};
 use flux_input::output::Replacement;
 use flux_session::flags::credentials::have_same_ca;
@@ -118,7 +118,7 @@ async fn is_valid(session: &Session<'_>, path: &Path, grant: &str) -> Result<boo
     let Ok(client) = client(&session.endpoints, &sources, session.timeouts()) else { return Ok(false) };
     match client.whoami().await {
         Ok(answer) => Ok(answer.value.grants.iter().any(|own| own == grant)),
-        Err(error) if matches!(error.kind(), ErrorKind::Unauthenticated) => Ok(false),
+        Err(error) if error.code() == Code::Unauthenticated => Ok(false),
         Err(error) => Err(CliError::call(format!("cannot check {}", path.display()), error)),
     }
 }

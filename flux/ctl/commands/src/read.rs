@@ -74,7 +74,9 @@ pub(crate) async fn services(session: &mut Session<'_>) -> Result<(), CliError> 
     });
     let registered: BTreeSet<String> = answer.value.iter().map(|service| service.name.clone()).collect();
     let others = expected.keys().filter(|name| !registered.contains(*name));
-    answer.value.extend(others.map(|name| ServiceSummary { name: name.clone(), instances: 0, up: 0 }));
+    let empty =
+        |name: &String| proto::registry::v1::ServiceSummary { name: name.clone(), ..Default::default() };
+    answer.value.extend(others.map(empty).map(ServiceSummary::from));
     answer.value.sort_by(|one, other| one.name.cmp(&other.name));
     let counted = traffic::read(session, TrafficQuery::default()).await;
     let notes = if counted.is_empty() { traffic::Notes::new() } else { traffic::notes(session, "").await };
@@ -131,10 +133,10 @@ pub(crate) async fn get(session: &mut Session<'_>, id: &str) -> Result<(), CliEr
 
 pub(crate) async fn history(session: &mut Session<'_>, what: &History) -> Result<(), CliError> {
     let History { instance, limit } = what;
-    let answer = session.client.audited_history(instance, *limit).await;
+    let answer = session.client.history(instance, *limit).await;
     let answer =
         answer.map_err(|error| CliError::call(format!("cannot show the history of {instance:?}"), error))?;
-    let flux_client::History { instance: now, changes, more, compact_revision } = &answer.value.history;
+    let flux_client::History { instance: now, changes, more, compact_revision, .. } = &answer.value;
     if now.is_none() && changes.is_empty() {
         let what =
             format!("{instance:?} is not registered and has no history since revision {compact_revision}");

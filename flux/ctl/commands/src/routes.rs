@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use flux_client::{Code, RouteAtBalancer, RouteInfo};
+use flux_client::{RouteAtBalancer, RouteInfo};
 use flux_input::command;
 use flux_session::output::{line, some_of, table};
 use flux_session::{CliError, Session};
@@ -44,13 +44,12 @@ pub(crate) async fn list(session: &mut Session<'_>, what: &List) -> Result<(), C
     ))
 }
 
-/// Returns the stored routes of a service. A registry that is too old for routes has none.
+/// Returns the stored routes of a service.
 pub(crate) async fn stored(session: &Session<'_>, service: &str) -> Result<Vec<RouteInfo>, CliError> {
     match session.client.routes(Some(service)).await {
         Ok(answer) => {
             Ok(answer.value.routes.into_iter().filter(|route| !route.definition.is_empty()).collect())
         }
-        Err(error) if error.code() == Code::Unimplemented => Ok(Vec::new()),
         Err(error) => Err(CliError::call(format!("cannot read the routes of {service:?}"), error)),
     }
 }

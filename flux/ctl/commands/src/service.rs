@@ -43,7 +43,7 @@ pub enum Command {
     Set(Box<Set>),
     /// Make the balancers hold the new requests of a service until it resumes.
     ///
-    /// With --wait, it returns once no request is in flight. It exits with 6 if a balancer is lost or too old to say so.
+    /// With --wait, it returns once no request is in flight. It exits with 6 if a balancer is lost.
     Pause(pause::Pause),
     /// Make the balancers answer the requests of a service with 503 and a message, until it resumes.
     Stop(pause::Stop),
@@ -275,17 +275,9 @@ async fn require_none_keeps(
     what: &str,
     hint: String,
 ) -> Result<(), CliError> {
-    let mut reports = match Box::pin(client.reports_on(Topic::Balancer)).await {
-        Ok(reports) => reports,
-        Err(error) if error.is_retryable() => {
-            return Err(CliError::call(
-                "the change is stored, but the balancers' reports cannot be read",
-                error,
-            ));
-        }
-        // A registry of an earlier release may have no reports.
-        Err(_) => return Ok(()),
-    };
+    let failed =
+        |error| CliError::call("the change is stored, but the balancers' reports cannot be read", error);
+    let mut reports = Box::pin(client.reports_on(Topic::Balancer)).await.map_err(failed)?;
     reports.retain(|report| notices(report).any(|notice| notice == kept));
     let names: Vec<String> =
         reports.into_iter().filter_map(|report| Some(report.participant?.name)).collect();

@@ -18,7 +18,6 @@ mod inspect;
 mod instances;
 mod job;
 mod keys;
-mod level;
 mod listing;
 mod record;
 mod restore;

@@ -1,15 +1,14 @@
-//! Finds the balancers that do not apply the settings of internal calls.
+//! Finds the balancers that cannot open a service's TCP port.
 
 use flux_client::tables::notices;
 use flux_client::{Client, Error, Settings};
 use flux_input::command;
-use flux_records::calls::{CallSettings, FEATURE};
 use flux_records::{Notice, Topic};
 use flux_session::CliError;
 use futures_util::future::LocalBoxFuture;
 use proto::registry::v1::participant::State;
 
-/// A setting that one balancer does not apply.
+/// A TCP port that is closed at one balancer.
 pub(crate) struct Unapplied {
     pub message: String,
     pub remedy: String,
@@ -17,12 +16,9 @@ pub(crate) struct Unapplied {
 
 /// Examines the services of `settings`.
 pub(crate) async fn unapplied(client: &Client, settings: &Settings) -> Result<Vec<Unapplied>, Error> {
-    // An older balancer adds the prefix to most redirects too.
-    let needs_feature =
-        |calls: &CallSettings| !CallSettings { add_prefix: None, ..calls.clone() }.is_default();
-    let Some((first, _)) = settings.services.iter().find(|(_, of)| needs_feature(&of.calls)) else {
+    if settings.services.values().all(|of| of.calls.tcp_port == 0) {
         return Ok(Vec::new());
-    };
+    }
     let mut found = Vec::new();
     for report in Box::pin(client.reports_on(Topic::ClosedPorts)).await? {
         let is_balancer =
@@ -32,14 +28,6 @@ pub(crate) async fn unapplied(client: &Client, settings: &Settings) -> Result<Ve
         else {
             continue;
         };
-        if !report.features.iter().any(|feature| feature == FEATURE) {
-            found.push(Unapplied {
-                message: format!(
-                    "the balancer {name} is too old for the TCP port, response timeout or retries of {first}"
-                ),
-                remedy: "upgrade that balancer".to_owned(),
-            });
-        }
         for notice in notices(&report) {
             let Notice::ClosedPort { service, reason } = notice else { continue };
             let Some(of) = settings.services.get(service) else { continue };

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 use flux_client::internal::within;
-use flux_client::{Answer, Code, Instance, ServiceSummary, ServiceTraffic, TrafficQuery, TrafficSummary};
+use flux_client::{Answer, Instance, ServiceSummary, ServiceTraffic, TrafficQuery, TrafficSummary};
 use flux_records::released_texts::NotReady;
 use flux_session::Session;
 use flux_session::output::{Output, instance_rows, line, service_rows, table};
@@ -34,7 +34,6 @@ pub(crate) async fn read(session: &mut Session<'_>, query: TrafficQuery) -> Vec<
             traffic.services.retain(|service| service.summary.attempts > 0);
             return traffic.services;
         }
-        Some(Err(error)) if error.code() == Code::Unimplemented => return Vec::new(),
         Some(Err(error)) => error.to_string(),
         None => "the leader did not respond in time".to_owned(),
     };

@@ -147,7 +147,7 @@ pub(crate) async fn keep(session: &mut Session<'_>, what: &Register) -> Result<(
             RegistrationState::Lost { reason } => {
                 session.log(&format!("{id} is not acknowledged by the registry, retrying: {reason}"))
             }
-            RegistrationState::Draining | RegistrationState::Stopped => {}
+            _ => {}
         }
         tokio::select! {
             changed = states.changed() => if changed.is_err() { break },

@@ -111,7 +111,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Back
     if report.is_success() { Ok(()) } else { Err(CliError::Exit(1)) }
 }
 
-/// Starts the daily backups on a host of an earlier release.
+/// Starts the daily backups, unless the host has them.
 pub(super) async fn enable(
     session: &Session<'_>,
     layout: &Layout,

@@ -7,7 +7,7 @@ use flux_session::host::layout::Layout;
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
 
-use crate::config::differences;
+use crate::config::{differences, migrate};
 use crate::membership::{init, invite, join, recover, remove, reset};
 use crate::network::{address, ports, refresh};
 use crate::servers::{internal, libraries, reloaded};
@@ -129,7 +129,7 @@ impl Command {
 pub fn examine<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Result<Vec<HostFinding>, CliError>> {
     Box::pin(async move {
         let layout = &Layout::new(session.root)?;
-        let outdated = differences::outdated(layout).await.into_iter();
+        let outdated = differences::faults(layout).into_iter().chain(migrate::wide_metrics_route(layout));
         let outdated =
             outdated.chain(libraries::outdated_units(layout).await).chain(heartbeat::examine(layout).await);
         let of_host = outdated.map(|(message, remedy)| HostFinding::warning(message, remedy));

@@ -4,6 +4,7 @@ pub(crate) mod differences;
 pub(crate) mod files;
 pub(crate) mod invitation;
 pub(crate) mod lines;
+pub(crate) mod migrate;
 pub(crate) mod record;
 pub(crate) mod service_files;
 pub(crate) mod shared;

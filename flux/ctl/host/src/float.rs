@@ -4,7 +4,6 @@
 //! |---|---|
 //! | `setup` | The steps of `hosts float ADDRESS` |
 //! | `settings`, `files` | What the host has stored, and the files that follow from that |
-//! | `release_0_1_4` | The files of a host that has not repeated the command since that release |
 //! | `interfaces`, `vrrp` | The host's networks, and the choice of the one for VRRP |
 //! | `takeover` | `--on-takeover` |
 //! | `guard` | The program that tells keepalived whether this host should have the address |
@@ -12,7 +11,6 @@
 mod files;
 pub(super) mod guard;
 mod interfaces;
-mod release_0_1_4;
 mod settings;
 mod setup;
 mod takeover;
@@ -122,6 +120,17 @@ pub(super) async fn remove(
     files::set_balancer_keys(session, layout, changes, None).await
 }
 
+/// Fails if the host has a floating address without a guard, as release 0.1.4 has set them up.
+pub(super) fn require_guard(layout: &Layout) -> Result<(), CliError> {
+    match Settings::read(layout)? {
+        Some(Settings { address, network: None, .. }) => Err(CliError::Refused {
+            what: format!("the floating address {address} has no guard, which this release needs"),
+            hint: format!("run `registryctl hosts float {address}` on every host that has a balancer"),
+        }),
+        _ => Ok(()),
+    }
+}
+
 /// Applies the current `hosts` and the host's `record`, if it has a floating address. The caller holds the lock.
 pub(super) async fn update(
     session: &Session<'_>,
@@ -131,6 +140,11 @@ pub(super) async fn update(
     hosts: Option<&[wire::Host]>,
 ) -> Result<(), CliError> {
     let Some(mut settings) = Settings::read(layout)? else { return Ok(()) };
+    // New files would make a keepalived without a guard drop the address.
+    if let Err(refusal) = require_guard(layout) {
+        session.log_error(refusal);
+        return Ok(());
+    }
     if let Some(hosts) = hosts {
         // Without the reports, the addresses that the peers have reported before still hold.
         let reports = floating::read(&session.client).await.unwrap_or_default().remove(&settings.address);
@@ -168,7 +182,7 @@ pub(super) async fn check_token(session: &mut Session<'_>, layout: &Layout) -> R
         return Ok(());
     }
     match tokio::time::timeout(TIMEOUT, Box::pin(session.client.whoami())).await {
-        Ok(Err(error)) if error.kind() == flux_client::ErrorKind::Unauthenticated => {
+        Ok(Err(error)) if error.code() == flux_client::Code::Unauthenticated => {
             let _ = std::fs::write(layout.path(REJECTED_MARKER), ""); // without it, `hosts float` starts keepalived
             Err(CliError::Other(
                 "the cluster does not accept this host's token, so keepalived stays off".to_owned(),

@@ -11,7 +11,7 @@
 //! | `heartbeat` | The requests that tell a monitor that the site is well |
 //! | `remote`, `remote_server` | `--on` and `--upload`, and the command that serves them on a host |
 //! | `servers` | The units of the node and the balancer |
-//! | `config` | The contents of a host's files |
+//! | `config` | The contents of a host's files, and the migrations of those of earlier releases |
 //! | `system` | Changes that can be undone, and systemd |
 
 // Helpers that only the Linux commands use stay in their modules.

@@ -5,7 +5,7 @@
 //! | `install`, `describe`, `uninstall`, `exec` | The commands |
 //! | `definition`, `dry_run` | The command that its files stand for, and how another differs from that |
 //! | `run_flags`, `routes` | The flags that `install` passes to `run`, and the routes among them |
-//! | `upkeep` | Its part in `reset` and `hosts address` |
+//! | `upkeep` | Its part in `upgrade`, `reset` and `hosts address` |
 //! | `restore` | Installing it again from a backup |
 //! | `ports` | Its fixed port, for the firewall |
 //! | `prepare` | What its supervisor needs root for |
@@ -34,7 +34,6 @@ pub(super) mod restore;
 mod routes;
 mod run_flags;
 mod sandbox;
-mod substitutes;
 mod tokens;
 mod trial;
 pub(super) mod uninstall;
@@ -44,8 +43,6 @@ mod variables;
 mod volumes;
 mod writable;
 
-use std::net::IpAddr;
-
 use flux_session::flags::instance::InstanceFlags;
 use flux_session::host::layout::{self, Layout};
 use flux_session::output::{line, table};
@@ -53,6 +50,7 @@ use flux_session::{CliError, Session};
 use flux_supervisor::UnitStatus;
 use serde_json::json;
 
+use super::config::lines::recorded_address;
 use super::config::record::{Record, SERVICES, is_name};
 use super::servers::checks;
 use super::system::unit_syntax::assignments;
@@ -166,12 +164,6 @@ impl<'a> Service<'a> {
             vec![vec![self.name.to_owned(), self.unit.clone(), state.to_owned()]],
         ))
     }
-}
-
-/// Returns the address at which this host's services run unless they have `--host`.
-fn recorded_address(layout: &Layout) -> Option<IpAddr> {
-    let variables = assignments(&layout.read(layout::CLIENT_ENV).ok()??);
-    variables.iter().rfind(|it| it.name == flux_supervisor::ADDRESS_VARIABLE)?.value.parse().ok()
 }
 
 /// Runs `step` until the user interrupts the command.

@@ -1,7 +1,6 @@
 //! The `upgrade` command. It keeps no state: the running processes and the registry show what is left to do.
 
 mod balancer;
-mod metrics;
 mod node;
 mod settings;
 
@@ -10,17 +9,17 @@ use std::time::Duration;
 
 use clap::Args;
 use flux_client::Client;
-use flux_client::internal::TokenSource;
 use flux_session::flags::values::duration;
 use flux_session::host::layout::{self, Layout};
 use flux_session::host::secret;
 use flux_session::output::{line, table};
-use flux_session::{CliError, Session, client};
+use flux_session::{CliError, Session};
 use proto::registry::v1 as wire;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::backup;
+use super::config::migrate;
 use super::config::record::{NODE, Record, is_name};
 use super::firewall;
 use super::servers::running::State;
@@ -35,19 +34,14 @@ pub(super) const HELP: &str = "Examples:
   apt-get install ./flux_*.deb && registryctl upgrade
 
 Without --on, run it on every host, at once or in any order. The hosts take turns, and a repetition skips what is done.
-The programs of services keep running. One whose supervisor is of 0.1.2 restarts, and the balancers hold its
-requests if no other host serves it.";
+The programs of services keep running.";
 
 #[derive(Debug, Args)]
 pub struct Upgrade {
     /// How long each step may wait, for example for another node or for a deploy that waits for a worker's job, before the command exits with 4.
     #[arg(long, default_value = "15m", value_parser = duration)]
     deadline: Duration,
-    /// A token for upgrading a host without a node while the nodes still run 0.1.2. It needs `register:flux-upgrade`,
-    /// and `operate` for the services that only this host runs.
-    #[arg(long, value_name = "FILE")]
-    operator_token_file: Option<PathBuf>,
-    /// Restart a service even if its requests cannot be held, it is drained here, it fails on all other hosts, or the
+    /// Restart a service even if it is drained here, it fails on all other hosts, or the
     /// new program has refused to take it over.
     #[arg(long)]
     force: bool,
@@ -70,19 +64,12 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     session.stop.run_until_cancelled(changes.lock(session)).await.unwrap_or(Err(CliError::Interrupted))?;
     let (endpoints, mut sources) = layout.credentials()?.ok_or_else(|| layout.not_set_up())?;
     layout::connect(session, &endpoints, &layout.path(layout::CA), sources.token.take())?;
-    let operator = match &flags.operator_token_file {
-        Some(file) => {
-            sources.token = Some(TokenSource::File(file.clone()));
-            let operator = client(&endpoints, &sources, session.timeouts());
-            Some(operator.map_err(|error| CliError::call("cannot use --operator-token-file", error))?)
-        }
-        None => record.has(NODE).then(|| session.client.clone()),
-    };
-    // A closed terminal must not leave a service paused.
+    // A closed terminal must not interrupt a restart.
     let _hangups = signal(SignalKind::hangup());
     settings::check(layout, &record).await?;
     start::reload_units().await?;
-    Box::pin(upkeep::convert(session, layout, &mut changes, &record)).await?;
+    Box::pin(migrate::record_address(session, layout, &mut changes, &record)).await?;
+    Box::pin(upkeep::prepare_upgrade(session, layout)).await?;
 
     if record.has(NODE) {
         // The steps below would wait for the registry, which may have no other node.
@@ -91,13 +78,13 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     Box::pin(firewall::trial::require_no_outside_callers(session, layout)).await?;
     Box::pin(firewall::enable(session, layout, &mut changes)).await?;
     let services = services(layout)?;
-    let needs_token = operator.is_none() && !services.is_empty();
+    let needs_token = !record.has(NODE) && !services.is_empty();
     let client = match needs_token {
         true => Box::pin(client_for_turns(session, layout, flags.deadline)).await?,
-        false => operator.clone(),
+        false => record.has(NODE).then(|| session.client.clone()),
     };
     let turns = Turns { client, host: &record, limit: flags.deadline };
-    let restarts = Restarts { layout, turns: &turns, operator, force: flags.force };
+    let restarts = Restarts { layout, turns: &turns, force: flags.force };
     let units = Box::pin(upgrade_units(session, &restarts, &services)).await;
     if needs_token && turns.client.is_some() {
         let mut request = wire::RevokeServiceTokensRequest::default();
@@ -110,7 +97,7 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     let units = units?;
     closed?;
     let result = Box::pin(backup::enable(session, layout, &mut changes)).await;
-    let result = result.and_then(|()| metrics::enable(session, layout, &mut changes, &record));
+    let result = result.and_then(|()| migrate::add_metrics_port(session, layout, &mut changes, &record));
     changes.end(session, result).await?;
     for (message, remedy) in libraries::outdated_units(layout).await {
         session.log(&format!("warning: {message}; {remedy}"));
@@ -124,9 +111,6 @@ async fn upgrade_units(
     services: &[String],
 ) -> Result<Vec<(String, State)>, CliError> {
     let (turns, mut units) = (restarts.turns, Vec::new());
-    for name in services {
-        Box::pin(restarts.finish_interrupted(session, name)).await?;
-    }
     if turns.host.has(NODE) {
         units.push((node::UNIT.to_owned(), Box::pin(node::upgrade(session, turns)).await?));
         require_running(&units)?;

@@ -1,6 +1,6 @@
 //! Command errors, with their messages, hints and exit codes.
 
-use flux_client::{Code, Error, ErrorKind};
+use flux_client::{Code, Error};
 
 /// The failure of a command. `what` describes the failure and `hint` suggests a remedy.
 #[allow(missing_docs, reason = "the fields mean the same in every variant")]
@@ -52,10 +52,8 @@ impl CliError {
                     " (the change may have been applied; check before retrying)"
                 };
                 let message = format!("{what}: {error}{doubt}");
-                match access_hint(error.kind()) {
-                    Some(hint) => (5, message, hint.to_owned()),
-                    None => (code, message, if hint.is_empty() { usual } else { hint }),
-                }
+                // The command's own hint assumes another cause than an access error.
+                (code, message, if hint.is_empty() || error.is_access_error() { usual } else { hint })
             }
             CliError::Usage { what, hint } => (2, what, hint),
             CliError::NotFound { what, hint } => (3, what, hint),
@@ -64,9 +62,7 @@ impl CliError {
                 (3, what, "list the registered services with `registryctl services`".to_owned())
             }
             CliError::TimedOut { what, hint } => (4, what, hint),
-            CliError::Denied { what } => {
-                (5, what, access_hint(ErrorKind::PermissionDenied).unwrap_or_default().to_owned())
-            }
+            CliError::Denied { what } => (5, what, explain(Code::PermissionDenied, endpoints).1),
             CliError::Refused { what, hint } => (6, what, hint),
             CliError::NoLeader => {
                 let hint = "retry in two seconds, in case an election is in progress. If the error persists, a majority of the nodes is down; start them";
@@ -87,22 +83,6 @@ impl CliError {
     }
 }
 
-/// Returns the hint for an access error. It replaces a command's own hint, which assumes another cause.
-fn access_hint(kind: ErrorKind) -> Option<&'static str> {
-    match kind {
-        ErrorKind::Unauthenticated => Some(
-            "give a valid token with --token-file or --token, or set REGISTRY_TOKEN_FILE or REGISTRY_TOKEN",
-        ),
-        ErrorKind::PermissionDenied => Some(
-            "`registryctl whoami` shows your grants; an administrator creates tokens with `registryctl token create`",
-        ),
-        ErrorKind::Certificate => Some(
-            "--ca-file or REGISTRY_CA_FILE names the registry's CA, and --cert-file and --key-file a client certificate",
-        ),
-        _ => None,
-    }
-}
-
 fn explain(code: Code, endpoints: &[String]) -> (u8, String) {
     let unavailable = || {
         format!(
@@ -112,6 +92,19 @@ fn explain(code: Code, endpoints: &[String]) -> (u8, String) {
     };
     match code {
         Code::InvalidArgument => (2, "try `registryctl --help`".to_owned()),
+        Code::Unauthenticated => (
+            5,
+            "give a valid token with --token-file or --token, or set REGISTRY_TOKEN_FILE or REGISTRY_TOKEN".to_owned(),
+        ),
+        Code::PermissionDenied => (
+            5,
+            "`registryctl whoami` shows your grants; an administrator creates tokens with `registryctl token create`".to_owned(),
+        ),
+        Code::Certificate => (
+            5,
+            "--ca-file or REGISTRY_CA_FILE names the registry's CA, and --cert-file and --key-file a client certificate".to_owned(),
+        ),
+        Code::LostBalancers => (4, "see `registryctl balancers`".to_owned()),
         Code::NotFound => (3, "list the registered instances with `registryctl instances`".to_owned()),
         Code::Unavailable | Code::Timeout => (4, unavailable()),
         Code::Precondition | Code::Superseded | Code::LeaseLost => {
@@ -127,6 +120,6 @@ fn explain(code: Code, endpoints: &[String]) -> (u8, String) {
         Code::ResourceExhausted => {
             (1, "the registry has reached a limit; retry later, or free the resource named above".to_owned())
         }
-        Code::StaleSequence | Code::Internal => (1, "see the node logs for details".to_owned()),
+        _ => (1, "see the node logs for details".to_owned()),
     }
 }

@@ -10,8 +10,8 @@ use std::time::SystemTime;
 
 use self::console::{printable, printable_json};
 use flux_client::{
-    Answer, AuditedHistory, BarrierReport, Change, Error, Event, EventKind, Instance, Member, NodeStatus,
-    ServiceSummary, Update,
+    Answer, BarrierReport, Change, Error, Event, EventKind, Instance, Member, NodeStatus, ServiceSummary,
+    Update,
 };
 use proto::backup::Summary;
 use proto::metadata::READ_ONLY;
@@ -140,16 +140,16 @@ impl Output {
     }
 
     /// Formats the recent changes to an instance.
-    pub fn history(&self, answer: &Answer<AuditedHistory>) -> String {
-        let (audited, history) = (&answer.value, &answer.value.history);
+    pub fn history(&self, answer: &Answer<flux_client::History>) -> String {
+        let history = &answer.value;
         if self.json {
             return line(&json!({
                 "revision": answer.revision, "compact_revision": history.compact_revision,
                 "more": history.more, "instance": history.instance,
-                "changes": history.changes.iter().map(|c| change_json(c, audited.identity(c))).collect::<Vec<_>>(),
+                "changes": history.changes.iter().map(change_json).collect::<Vec<_>>(),
             }));
         }
-        let has_identities = history.changes.iter().any(|change| audited.identity(change).is_some());
+        let has_identities = history.changes.iter().any(|change| change.identity.is_some());
         let row = |change: &Change| {
             let what = match &change.previous {
                 Some(previous) => describe(previous, &change.instance),
@@ -162,7 +162,7 @@ impl Output {
             };
             let revision = change.revision.to_string();
             let mut row = vec![revision, time(change.at_ms), change_label(change).to_owned(), what];
-            row.extend(has_identities.then(|| audited.identity(change).unwrap_or_default().to_owned()));
+            row.extend(has_identities.then(|| change.identity.clone().unwrap_or_default()));
             row.extend([change.by.clone(), change.why.clone()]);
             row
         };
@@ -228,7 +228,6 @@ impl Output {
     /// Formats a watch update. If `first` is true, a table includes its heading.
     pub fn update(&self, update: &Update, first: bool) -> String {
         match update {
-            Update::Progress { .. } => String::new(),
             Update::Reset { revision, instances } if self.json => {
                 line(&json!({"type": "reset", "revision": revision, "instances": instances}))
             }
@@ -241,6 +240,7 @@ impl Output {
                 let rows = events.iter().map(|e| change_row(e.revision, kind(e.kind), &e.instance));
                 changes(rows.collect(), first)
             }
+            _ => String::new(),
         }
     }
 
@@ -307,9 +307,9 @@ fn change_label(change: &Change) -> &'static str {
     match (change.kind, &change.previous) {
         (EventKind::Put, None) => "registered",
         (EventKind::Put, Some(_)) if change.instance.reg_rev == change.instance.mod_rev => "registered again",
-        (EventKind::Put, Some(_)) => "changed",
         (EventKind::Delete, _) => "deregistered",
         (EventKind::Expire, _) => "expired",
+        _ => "changed",
     }
 }
 
@@ -353,14 +353,14 @@ fn differences(before: &Value, now: &Value) -> Vec<(String, String)> {
         .collect()
 }
 
-fn change_json(change: &Change, identity: Option<&str>) -> Value {
+fn change_json(change: &Change) -> Value {
     let changed =
         change.previous.iter().flat_map(|previous| differences(&json!(previous), &json!(change.instance)));
     let changed = changed.map(|(name, _)| name);
     json!({
         "revision": change.revision, "type": kind(change.kind).to_ascii_lowercase(), "at_ms": change.at_ms,
         "by": change.by, "why": change.why, "instance": change.instance, "previous": change.previous,
-        "changed": changed.collect::<Vec<_>>(), "identity": identity,
+        "changed": changed.collect::<Vec<_>>(), "identity": change.identity,
     })
 }
 
@@ -382,6 +382,7 @@ fn kind(kind: EventKind) -> &'static str {
         EventKind::Put => "PUT",
         EventKind::Delete => "DELETE",
         EventKind::Expire => "EXPIRE",
+        _ => "UNKNOWN",
     }
 }
 

@@ -100,7 +100,6 @@ impl Container {
         let all = engine.containers().await?;
         let leftovers: Vec<_> =
             all.split_whitespace().filter(|name| claim(name).is_ok()).map(|it| (it, None)).collect();
-        Box::pin(volumes::adopt(engine, &leftovers)).await?;
         if image.owns_data() {
             Box::pin(host_names::adopt(engine, &leftovers)).await?;
         }
@@ -323,11 +322,6 @@ impl Container {
 /// Returns the engine's command.
 pub fn engine_of(flags: &Run) -> OsString {
     engine::program(&Launch::first(flags.clone()))
-}
-
-/// Adopts the anonymous volumes of the `containers` that a handover is about to pass on.
-pub(crate) async fn adopt_volumes(image: &Image, containers: &[(&str, Option<u32>)]) -> Result<(), CliError> {
-    Box::pin(volumes::adopt(&image.engine, containers)).await.map(drop)
 }
 
 /// Records the host names of the `containers` that a handover is about to pass on.

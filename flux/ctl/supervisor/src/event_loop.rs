@@ -271,7 +271,6 @@ impl Supervisor<'_, '_> {
     /// Passes the plan's state on to the registry, the slots, the state directory and systemd.
     fn publish(&mut self) {
         self.report();
-        self.slots.iter().for_each(|slot| slot.inference.set_wanted(self.plan.wanted()));
         for copy in self.wanted_copies() {
             if let Some(identity) = &copy.identity {
                 copy.slot.note_healthy(self.plan.version(), identity.port);

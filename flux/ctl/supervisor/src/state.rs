@@ -3,4 +3,5 @@
 pub(crate) mod fallback;
 pub(crate) mod files;
 pub(crate) mod inheritance;
+pub(crate) mod migrate;
 pub(crate) mod slot;

@@ -84,7 +84,7 @@ fn copy_is_released_if_it_has_failed_its_trial_or_cannot_stay() {
     assert_eq!(host.order("v1", None, 7, keeping()), "stop 2");
     assert_eq!(host.keep(2), "release 2");
 
-    // An older leader would wait for the copy to stop.
+    // Without `keeps_copies`, the leader waits for the copy to stop.
     let mut host = Host::deploying();
     assert_eq!(host.assign("v2", None, 7), "stop 1");
     assert_eq!(host.keep(1), "release 1");

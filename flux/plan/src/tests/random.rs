@@ -84,7 +84,7 @@ impl Machine {
 fn change(assignment: &mut Assignment, rng: &mut Rng) {
     use TaskKind::*;
     let (version, is_set) = (format!("v{}", rng.u8(1..4)), rng.u8(..3) == 0);
-    let kind = rng.choice([BeforeDeploy, Prepare, Restart, Refresh, RefreshFirst, Load]).unwrap();
+    let kind = rng.choice([BeforeDeploy, Prepare, Load]).unwrap();
     let orders = assignment.orders.get_or_insert_default();
     orders.stalled = vec!["copy".to_owned()];
     match rng.u8(..13) {

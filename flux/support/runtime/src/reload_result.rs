@@ -61,7 +61,7 @@ impl Question {
     }
 }
 
-/// Returns what the server `pid` has not applied. A server of an earlier release does not listen, and reports nothing.
+/// Returns what the server `pid` has not applied. A server that does not listen reports nothing.
 pub async fn ask(pid: u32) -> io::Result<Option<String>> {
     let stream = match UnixStream::connect(name(pid)).await {
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => return Ok(None),

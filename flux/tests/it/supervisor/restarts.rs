@@ -161,6 +161,7 @@ serve(respond)";
 #[tokio::test]
 async fn mistakes_end_even_a_supervisor_that_restarts() {
     let rig = Rig::new().await;
+    rig.node.set(|settings| settings.denies_supervisors = true);
     for (flags, expected, message) in [
         ("--port 8082 --copies 2", 2, "--copies needs --port auto"),
         ("--port auto --copies 0", 2, "--copies"),
@@ -169,7 +170,7 @@ async fn mistakes_end_even_a_supervisor_that_restarts() {
         ("--port auto --restart on-failure", 2, "expected always or no"),
         ("--port auto --meta health-check-port=x", 2, "invalid value"),
         ("--port auto --before-deploy './{version}/migrate'", 2, "needs a version"),
-        ("--port auto --before-deploy true --timeout-s 2", 1, "feature level 5"),
+        ("--port auto --before-deploy true --timeout-s 2", 5, "cannot use --before-deploy"),
     ] {
         let line = format!("FLUX_RESTART=always $CTL run web --state-dir state {flags} -- touch started");
         let (code, _, err) = run(rig.shell(&line)).await;
@@ -178,31 +179,29 @@ async fn mistakes_end_even_a_supervisor_that_restarts() {
     assert!(!rig.path("started").exists());
 }
 
+/// The registry keeps an operator's orders under the label, whose fields are the supervisor, the slot and the run.
 #[tokio::test]
-async fn maintenance_of_an_installed_service_outlasts_a_restart_of_its_unit() {
+async fn installed_service_keeps_its_slot_and_registers_a_saved_order_once() {
     let mut rig = Rig::new().await;
     rig.python("app.py", "serve()");
+    // Release 0.1.5 has written this file.
+    rig.write("state/web.slots", r#"[{"version":"","port":null,"status":"maintenance","weight":5}]"#);
     let client = flux::Client::connect([rig.node.url()]).expect("a client");
     let only = async || client.list(None).await.expect("a list").value.remove(0);
-    let unit = |flags: &str| {
-        format!(
-            "FLUX_INSTALLED=1 FLUX_RESTART=always STATE_DIRECTORY=state exec $CTL run web {flags} -- python3 app.py"
-        )
-    };
-    rig.start(&unit("--port auto"));
-    rig.ready().await;
+    let unit = "FLUX_INSTALLED=1 FLUX_RESTART=always STATE_DIRECTORY=state exec $RUN -- python3 app.py";
+    rig.start(unit);
+    rig.logged("out of rotation").await;
     let first = only().await;
-    assert_eq!(run(rig.shell(&format!("$CTL maintenance {}", first.id))).await.0, 0);
-    for flags in ["--port auto --version v2", &format!("--port {} --id fixed", first.port)] {
-        rig.stop().await;
-        rig.start(&unit(flags));
-        rig.logged("out of rotation").await;
-        assert_eq!(only().await.status, flux::Status::Maintenance, "{flags}");
-    }
-    assert_eq!(run(rig.shell("$CTL up fixed")).await.0, 0);
+    assert_eq!((first.status, first.weight), (flux::Status::Maintenance, 5));
+
     rig.stop().await;
-    rig.start(&unit("--port auto"));
+    rig.start(unit);
     rig.ready().await;
+    let second = only().await;
+    assert_eq!((second.status, second.weight), (flux::Status::Up, flux::WEIGHT_DEFAULT));
+    let [before, after] =
+        [&first, &second].map(|copy| Vec::from_iter(copy.metadata["flux.claim"].split('/')));
+    assert!(before[..2] == after[..2] && before[2] != after[2], "{before:?} {after:?}");
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! `run --follow` with a registry that has no deploys. The tests with deploys are in `cluster`.
+//! `run --follow` with a registry that denies the supervisor its deploys. The tests with deploys are in `cluster`.
 
 use futures_util::future::join_all;
 
@@ -9,6 +9,7 @@ use crate::cli::run;
 async fn last_version_comes_before_the_flag_unless_it_is_not_a_label() {
     let check = async |(remembered, expected): (Option<&str>, &str)| {
         let mut rig = Rig::new().await;
+        rig.node.set(|settings| settings.denies_supervisors = true);
         rig.python(
             &format!("{expected}/app.py"),
             "note(f'got {sys.argv[1]} ' + os.environ['FLUX_VERSION']); serve()",
@@ -29,10 +30,11 @@ async fn last_version_comes_before_the_flag_unless_it_is_not_a_label() {
 #[tokio::test]
 async fn mistakes_start_nothing() {
     let rig = Rig::new().await;
+    rig.node.set(|settings| settings.denies_supervisors = true);
     for (flags, expected, message) in [
         ("--port 8082 --version v1", 2, "--follow needs --port auto"),
         ("--version 'v1; reboot'", 2, "invalid --version"),
-        ("--timeout-s 3", 1, "cannot follow deploys"),
+        ("--timeout-s 3", 5, "cannot follow deploys"),
     ] {
         let line = format!("$CTL run web --follow --state-dir state {flags} -- touch started");
         let (code, _, err) = run(rig.shell(&line)).await;

@@ -62,7 +62,7 @@ pub async fn order(site: &Site, copy: &Replica, status: Status) {
     let verb = match status {
         Status::Up => "up",
         Status::Draining => site.pick(&["drain", "drain --why shutting_down", "drain --wait --force"]),
-        Status::Maintenance => "maintenance",
+        _ => "maintenance",
     };
     let slot = copy.place();
     let before = slot.order.get();

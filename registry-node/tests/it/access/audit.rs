@@ -14,7 +14,7 @@ async fn changes_and_denials_are_logged_without_secrets() {
     let web = secured.token("web", &["register:web"]).await;
     let (node, wrong) = (&secured.leader, "flux_0123456789abcdef0123456789abcdef");
     let client = flux::Client::builder([&node.base]).token(&*web).build().expect("a client");
-    let instance = flux::Instance { id: "web-1".into(), ..flux::Instance::new("web", "127.0.0.1", 1) };
+    let instance = flux::Instance::new("web", "127.0.0.1", 1).id("web-1");
     client.pipeline().register(&instance, flux::WriteOptions::default()).await.expect("allowed");
     let mut responses = Vec::new();
     for (token, request, body) in [

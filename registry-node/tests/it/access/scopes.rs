@@ -184,7 +184,7 @@ async fn watches_are_filtered(secured: &Secured) {
                 seen.extend(events.iter().map(|event| format!("{:?} {}", event.kind, event.instance.id)));
             }
             Update::Progress { .. } => {}
-            Update::Reset { .. } => panic!("the watch was reset"),
+            other => panic!("the watch was reset: {other:?}"),
         }
     }
     assert_eq!(seen, ["Put web-2", "Delete web-2", "Put web-3"]);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use cluster::{Cluster, Options};
-use flux::{Discovery, ErrorKind, Instance, Target};
+use flux::{Code, Discovery, Instance, Target};
 use futures_util::TryStreamExt;
 use hyper::Method;
 use nix::sys::signal::{Signal, kill};
@@ -138,13 +138,10 @@ fn error_names_a_missing_grant_or_an_unknown_service() {
         let (read_only, denied, unknown) = tokio::join!(error("mail"), error("stock"), error("pay"));
         assert!(read_only.to_string().contains("balance:mail"), "{read_only}");
         assert!(denied.to_string().contains("balance:stock"), "{denied}");
-        assert!(
-            unknown.code() == flux::Code::NotFound && unknown.to_string().contains("\"pay\""),
-            "{unknown}"
-        );
+        assert!(unknown.code() == Code::NotFound && unknown.to_string().contains("\"pay\""), "{unknown}");
 
         let watched = timeout(TIMEOUT, registry.watch(Some("stock")).try_next()).await.expect("an item");
-        assert_eq!(watched.expect_err("no grant").kind(), ErrorKind::PermissionDenied);
+        assert_eq!(watched.expect_err("no grant").code(), Code::PermissionDenied);
         assert!(matches!(registry.watch(Some("pay")).try_next().await, Ok(Some(flux::Update::Reset { .. }))));
     });
 }

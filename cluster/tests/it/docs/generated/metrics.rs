@@ -51,7 +51,7 @@ fn metrics_are_current() {
             .token_file(cluster.security().token_file("root"))
             .build()
             .expect("the files are readable");
-        let _follower = client.follow_deploys("web", "host");
+        let _follower = client.supervise("web", "host", Default::default());
         client.set_routes("web", flux::RoutesChange::replace(["web.test"])).await.expect("a change");
         let (defined, deadline) = (defined(), Instant::now() + TIMEOUT);
         loop {

@@ -11,10 +11,6 @@ const FOLLOW_HOLD_MS: u32 = 2_000;
 /// The time that a node may take to validate and store each route, in addition to the call's timeout.
 const ROUTE_MS: u32 = 10;
 
-/// Requests the history of an instance from the `Catalog` service, whose response has identities.
-#[derive(Clone, Debug)]
-pub(crate) struct HistoryWithIdentities(pub(crate) wire::HistoryRequest);
-
 pub(super) fn register_over_rest(request: &wire::RegisterRequest) -> Request {
     let id = request.instance.as_ref().map_or("", |instance| &instance.id);
     Request::new(&calls::REGISTRY_REGISTER, &[&id])

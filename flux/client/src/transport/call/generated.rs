@@ -17,7 +17,6 @@ impl Request for wire::AddLearnerRequest {
             label: "change_members",
             is_read_only: false,
             is_idempotent: false,
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -44,7 +43,6 @@ impl Request for wire::MembersRequest {
             label: "members",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -71,7 +69,6 @@ impl Request for wire::PromoteRequest {
             label: "change_members",
             is_read_only: false,
             is_idempotent: false,
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -98,7 +95,6 @@ impl Request for wire::ReleaseLeasesRequest {
             label: "release_leases",
             is_read_only: false,
             is_idempotent: false,
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -125,7 +121,6 @@ impl Request for wire::RemoveMemberRequest {
             label: "change_members",
             is_read_only: false,
             is_idempotent: false,
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -152,7 +147,6 @@ impl Request for wire::RestoreRequest {
             label: "restore",
             is_read_only: false,
             is_idempotent: false,
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -179,7 +173,6 @@ impl Request for wire::SnapshotRequest {
             label: "snapshot",
             is_read_only: false,
             is_idempotent: false,
-            is_optional: false,
             configured_only: true,
             wait_ms: 0,
         }
@@ -206,7 +199,6 @@ impl Request for wire::StatusRequest {
             label: "status",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: false,
             configured_only: true,
             wait_ms: 0,
         }
@@ -233,7 +225,6 @@ impl Request for wire::TransferLeadershipRequest {
             label: "change_members",
             is_read_only: false,
             is_idempotent: false,
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -261,7 +252,6 @@ impl Request for wire::JoinHostRequest {
             label: "change_members",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -288,7 +278,6 @@ impl Request for wire::ClearAlarmRequest {
             label: "clear_alarm",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -315,7 +304,6 @@ impl Request for wire::CreateTokenRequest {
             label: "tokens",
             is_read_only: false,
             is_idempotent: false,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -342,7 +330,6 @@ impl Request for wire::ListTokensRequest {
             label: "tokens",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -369,7 +356,6 @@ impl Request for wire::RestoreTokensRequest {
             label: "tokens",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -396,7 +382,6 @@ impl Request for wire::RevokeTokenRequest {
             label: "tokens",
             is_read_only: false,
             is_idempotent: false,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -425,7 +410,6 @@ impl Request for wire::WhoAmIRequest {
             label: "tokens",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: true,
             wait_ms: 0,
         }
@@ -452,7 +436,6 @@ impl Request for wire::ListAbsentBalancersRequest {
             label: "deploys",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -479,7 +462,6 @@ impl Request for wire::ListLossesRequest {
             label: "routes",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -506,7 +488,6 @@ impl Request for wire::ReportBackupRequest {
             label: "tables",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -522,30 +503,29 @@ impl Request for wire::ReportBackupRequest {
     }
 }
 
-impl Call for HistoryWithIdentities {
+impl Call for wire::HistoryRequest {
     type Reply = wire::InstanceHistoryResponse;
 }
 
-impl Request for HistoryWithIdentities {
+impl Request for wire::HistoryRequest {
     fn policy(&self) -> Policy {
         Policy {
             call: &calls::CATALOG_INSTANCE_HISTORY,
             label: "history",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
     }
     fn protobuf(&self) -> Vec<u8> {
-        self.0.encode_to_vec()
+        self.encode_to_vec()
     }
     fn rest(&self) -> RestRequest {
-        RestRequest::new(&calls::CATALOG_INSTANCE_HISTORY, &[&self.0.id])
-            .query("limit", &self.0.limit)
-            .query("consistency", &self.0.consistency())
-            .query("min_revision", &self.0.min_revision)
+        RestRequest::new(&calls::CATALOG_INSTANCE_HISTORY, &[&self.id])
+            .query("limit", &self.limit)
+            .query("consistency", &self.consistency())
+            .query("min_revision", &self.min_revision)
     }
     fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
         body.decode(|reply: &wire::InstanceHistoryResponse| &reply.header)
@@ -563,7 +543,6 @@ impl Request for wire::ListInstancesRequest {
             label: "get_healthy_services",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -590,7 +569,6 @@ impl Request for wire::AbortCommandRequest {
             label: "deploys",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -617,7 +595,6 @@ impl Request for wire::AcknowledgeRequest {
             label: "acknowledge",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -644,7 +621,6 @@ impl Request for wire::DrainRequest {
             label: "barrier",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: drain_ms(self.deadline_ms()),
         }
@@ -660,33 +636,6 @@ impl Request for wire::DrainRequest {
     }
 }
 
-impl Call for wire::GetServiceSettingsRequest {
-    type Reply = wire::ServiceSettingsResponse;
-}
-
-impl Request for wire::GetServiceSettingsRequest {
-    fn policy(&self) -> Policy {
-        Policy {
-            call: &calls::DEPLOYS_GET_SERVICE_SETTINGS,
-            label: "settings",
-            is_read_only: true,
-            is_idempotent: true,
-            is_optional: true,
-            configured_only: false,
-            wait_ms: 0,
-        }
-    }
-    fn protobuf(&self) -> Vec<u8> {
-        self.encode_to_vec()
-    }
-    fn rest(&self) -> RestRequest {
-        RestRequest::new(&calls::SETTINGS_GET_SETTINGS, &[&self.service])
-    }
-    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
-        body.decode(|reply: &wire::ServiceSettingsResponse| &reply.header)
-    }
-}
-
 impl Call for wire::JoinRequest {
     type Reply = wire::JoinResponse;
 }
@@ -698,7 +647,6 @@ impl Request for wire::JoinRequest {
             label: "roster",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -725,7 +673,6 @@ impl Request for wire::LeaveRequest {
             label: "roster",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -754,7 +701,6 @@ impl Request for wire::ListParticipantsRequest {
             label: "roster",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -770,62 +716,6 @@ impl Request for wire::ListParticipantsRequest {
     }
 }
 
-impl Call for wire::ListServiceSettingsRequest {
-    type Reply = wire::ListServiceSettingsResponse;
-}
-
-impl Request for wire::ListServiceSettingsRequest {
-    fn policy(&self) -> Policy {
-        Policy {
-            call: &calls::DEPLOYS_LIST_SERVICE_SETTINGS,
-            label: "settings",
-            is_read_only: true,
-            is_idempotent: true,
-            is_optional: true,
-            configured_only: false,
-            wait_ms: self.wait_ms,
-        }
-    }
-    fn protobuf(&self) -> Vec<u8> {
-        self.encode_to_vec()
-    }
-    fn rest(&self) -> RestRequest {
-        RestRequest::new(&calls::SETTINGS_LIST_SETTINGS, &[])
-            .query("after_revision", &self.after_revision)
-            .query("wait_ms", &self.wait_ms)
-    }
-    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
-        body.decode(|reply: &wire::ListServiceSettingsResponse| &reply.header)
-    }
-}
-
-impl Call for wire::SetServiceSettingsRequest {
-    type Reply = wire::ServiceSettingsResponse;
-}
-
-impl Request for wire::SetServiceSettingsRequest {
-    fn policy(&self) -> Policy {
-        Policy {
-            call: &calls::DEPLOYS_SET_SERVICE_SETTINGS,
-            label: "settings",
-            is_read_only: false,
-            is_idempotent: true,
-            is_optional: true,
-            configured_only: false,
-            wait_ms: 0,
-        }
-    }
-    fn protobuf(&self) -> Vec<u8> {
-        self.encode_to_vec()
-    }
-    fn rest(&self) -> RestRequest {
-        RestRequest::new(&calls::SETTINGS_UPDATE_SETTINGS, &[&self.service]).json(self)
-    }
-    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
-        body.decode(|reply: &wire::ServiceSettingsResponse| &reply.header)
-    }
-}
-
 impl Call for wire::WaitReadyRequest {
     type Reply = wire::BarrierResponse;
 }
@@ -837,7 +727,6 @@ impl Request for wire::WaitReadyRequest {
             label: "barrier",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: self.deadline_ms(),
         }
@@ -864,7 +753,6 @@ impl Request for wire::WaitSettingsRequest {
             label: "barrier",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: self.deadline_ms(),
         }
@@ -891,7 +779,6 @@ impl Request for wire::AddServiceTokenRequest {
             label: "tokens",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -918,7 +805,6 @@ impl Request for wire::CreateInvitationRequest {
             label: "tokens",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -945,7 +831,6 @@ impl Request for wire::ListHostsRequest {
             label: "members",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -974,7 +859,6 @@ impl Request for wire::RemoveHostRequest {
             label: "change_members",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1004,7 +888,6 @@ impl Request for wire::RevokeInvitationRequest {
             label: "tokens",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1033,7 +916,6 @@ impl Request for wire::RevokeServiceTokensRequest {
             label: "tokens",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1061,7 +943,6 @@ impl Request for wire::BatchKeysRequest {
             label: "keys",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1088,7 +969,6 @@ impl Request for wire::DeleteKeyRequest {
             label: "keys",
             is_read_only: false,
             is_idempotent: !self.client.is_empty(),
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1123,7 +1003,6 @@ impl Request for wire::GetKeyRequest {
             label: "keys",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1152,7 +1031,6 @@ impl Request for wire::ListKeysRequest {
             label: "keys",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1184,7 +1062,6 @@ impl Request for wire::PutKeyRequest {
             label: "keys",
             is_read_only: false,
             is_idempotent: !self.client.is_empty(),
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1211,7 +1088,6 @@ impl Request for wire::TransactRequest {
             label: "keys",
             is_read_only: false,
             is_idempotent: !self.client.is_empty(),
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1238,7 +1114,6 @@ impl Request for wire::WatchKeysRequest {
             label: "keys",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: self.wait_ms,
         }
@@ -1271,7 +1146,6 @@ impl Request for wire::AcquireLockRequest {
             label: "locks",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: self.wait_ms,
         }
@@ -1298,7 +1172,6 @@ impl Request for wire::CreateSessionRequest {
             label: "locks",
             is_read_only: false,
             is_idempotent: !self.client.is_empty(),
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1325,7 +1198,6 @@ impl Request for wire::EndLockWaitRequest {
             label: "locks",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1352,7 +1224,6 @@ impl Request for wire::EndSessionRequest {
             label: "locks",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1383,7 +1254,6 @@ impl Request for wire::ListLocksRequest {
             label: "locks",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1412,7 +1282,6 @@ impl Request for wire::ListSessionsRequest {
             label: "locks",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1440,7 +1309,6 @@ impl Request for wire::ReleaseLockRequest {
             label: "locks",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1467,7 +1335,6 @@ impl Request for wire::RenewSessionRequest {
             label: "locks",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1494,7 +1361,6 @@ impl Request for wire::ListLogSourcesRequest {
             label: "deploys",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1521,7 +1387,6 @@ impl Request for wire::ReadLogsRequest {
             label: "deploys",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 4_500,
         }
@@ -1549,7 +1414,6 @@ impl Request for wire::ServeLogsRequest {
             label: "deploys",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: self.wait_ms,
         }
@@ -1576,7 +1440,6 @@ impl Request for wire::ListRotationRequest {
             label: "tables",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1604,7 +1467,6 @@ impl Request for wire::RetireRequest {
             label: "barrier",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: drain_ms(self.deadline_ms()),
         }
@@ -1631,7 +1493,6 @@ impl Request for wire::SetPauseRequest {
             label: "tables",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1658,7 +1519,6 @@ impl Request for wire::ListPlacementsRequest {
             label: "deploys",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1687,7 +1547,6 @@ impl Request for wire::ListUnservedRoutesRequest {
             label: "routes",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1714,7 +1573,6 @@ impl Request for wire::RemovePlacementRequest {
             label: "deploys",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1743,7 +1601,6 @@ impl Request for wire::RestartServiceRequest {
             label: "deploys",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1770,7 +1627,6 @@ impl Request for wire::DeregisterRequest {
             label: "deregister",
             is_read_only: false,
             is_idempotent: !self.client.is_empty(),
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1802,7 +1658,6 @@ impl Request for wire::GetRequest {
             label: "get",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1831,7 +1686,6 @@ impl Request for wire::HeartbeatRequest {
             label: "heartbeat",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1847,36 +1701,6 @@ impl Request for wire::HeartbeatRequest {
     }
 }
 
-impl Call for wire::HistoryRequest {
-    type Reply = wire::HistoryResponse;
-}
-
-impl Request for wire::HistoryRequest {
-    fn policy(&self) -> Policy {
-        Policy {
-            call: &calls::REGISTRY_HISTORY,
-            label: "history",
-            is_read_only: true,
-            is_idempotent: true,
-            is_optional: false,
-            configured_only: false,
-            wait_ms: 0,
-        }
-    }
-    fn protobuf(&self) -> Vec<u8> {
-        self.encode_to_vec()
-    }
-    fn rest(&self) -> RestRequest {
-        RestRequest::new(&calls::CATALOG_INSTANCE_HISTORY, &[&self.id])
-            .query("limit", &self.limit)
-            .query("consistency", &self.consistency())
-            .query("min_revision", &self.min_revision)
-    }
-    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
-        body.decode(|reply: &wire::HistoryResponse| &reply.header)
-    }
-}
-
 impl Call for wire::ListRequest {
     type Reply = wire::ListResponse;
 }
@@ -1888,7 +1712,6 @@ impl Request for wire::ListRequest {
             label: "get_healthy_services",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1915,7 +1738,6 @@ impl Request for wire::ListServicesRequest {
             label: "list_services",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1944,7 +1766,6 @@ impl Request for wire::RegisterRequest {
             label: "register",
             is_read_only: false,
             is_idempotent: !self.client.is_empty(),
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1971,7 +1792,6 @@ impl Request for wire::SetStatusRequest {
             label: "set_status",
             is_read_only: false,
             is_idempotent: !self.client.is_empty(),
-            is_optional: false,
             configured_only: false,
             wait_ms: 0,
         }
@@ -1998,7 +1818,6 @@ impl Request for wire::FollowRequest {
             label: "deploys",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: follow_ms(self),
         }
@@ -2025,7 +1844,6 @@ impl Request for wire::ListDeploysRequest {
             label: "deploys",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -2054,7 +1872,6 @@ impl Request for wire::PromoteDeployRequest {
             label: "deploys",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -2081,7 +1898,6 @@ impl Request for wire::RollBackDeployRequest {
             label: "deploys",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -2108,7 +1924,6 @@ impl Request for wire::StartDeployRequest {
             label: "deploys",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -2135,7 +1950,6 @@ impl Request for wire::ListRoutesRequest {
             label: "routes",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -2166,7 +1980,6 @@ impl Request for wire::SetRoutesRequest {
             label: "routes",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: set_routes_ms(self),
         }
@@ -2193,7 +2006,6 @@ impl Request for wire::GetSettingsRequest {
             label: "settings",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -2220,7 +2032,6 @@ impl Request for wire::ListSettingsRequest {
             label: "settings",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: self.wait_ms,
         }
@@ -2250,7 +2061,6 @@ impl Request for wire::UpdateSettingsRequest {
             label: "settings",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -2277,7 +2087,6 @@ impl Request for wire::ListReportsRequest {
             label: "roster",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -2306,7 +2115,6 @@ impl Request for wire::ReadRowsRequest {
             label: "tables",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: self.wait_ms,
         }
@@ -2338,7 +2146,6 @@ impl Request for wire::ReportRequest {
             label: "acknowledge",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -2365,7 +2172,6 @@ impl Request for wire::RestoreRowsRequest {
             label: "restore",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -2392,7 +2198,6 @@ impl Request for wire::WaitTableRequest {
             label: "barrier",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: self.deadline_ms(),
         }
@@ -2419,7 +2224,6 @@ impl Request for wire::WriteRowsRequest {
             label: "tables",
             is_read_only: false,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }
@@ -2446,7 +2250,6 @@ impl Request for wire::ListTrafficRequest {
             label: "traffic",
             is_read_only: true,
             is_idempotent: true,
-            is_optional: true,
             configured_only: false,
             wait_ms: 0,
         }

@@ -2,11 +2,14 @@ use expect_test::expect;
 
 use super::*;
 
-/// Released nodes read exactly these forms.
+/// These are the forms that the API reference documents.
 #[test]
 fn rest_requests_keep_their_form() {
     let (id, consistency) = (|| "a/b c".to_owned(), wire::Consistency::Stale.into());
     let instance = Some(wire::Instance { id: id(), ..Default::default() });
+    let mut settings = wire::UpdateSettingsRequest::default();
+    settings.service = "web".into();
+    settings.min_ready = Some(0);
     let requests: [&dyn Request; 9] = [
         &wire::RegisterRequest { instance, expected_revision: Some(0), ..Default::default() },
         &wire::HeartbeatRequest { beats: vec![wire::Beat { id: id(), reg_rev: 7 }] },
@@ -16,7 +19,7 @@ fn rest_requests_keep_their_form() {
         &wire::ListRequest { service: "web".into(), at_revision: 5, ..Default::default() },
         &wire::PromoteRequest { id: 4 },
         &wire::TransferLeadershipRequest { to: 2 },
-        &wire::SetServiceSettingsRequest { service: "web".into(), min_ready: Some(0), ..Default::default() },
+        &settings,
     ];
     let lines = requests.map(|request| {
         let RestRequest { method, path_and_query, body, .. } = request.rest();

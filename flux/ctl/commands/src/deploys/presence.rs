@@ -1,6 +1,6 @@
 //! Checks that a version runs, for the commands that can end without having started a copy of it.
 
-use flux_client::{Code, Placement, Status};
+use flux_client::{Placement, Status};
 use flux_session::{CliError, Session};
 
 use crate::availability::reported_placements;
@@ -23,11 +23,7 @@ pub(super) async fn read_presence(
     version: &str,
 ) -> Result<Presence, CliError> {
     let failed = |error| CliError::call(format!("cannot check that {service} has a ready copy"), error);
-    let placements = match Box::pin(reported_placements(session, Some(service))).await {
-        // An older registry has no placements.
-        Err(error) if error.code() == Code::Unimplemented => Vec::new(),
-        result => result.map_err(failed)?,
-    };
+    let placements = Box::pin(reported_placements(session, Some(service))).await.map_err(failed)?;
     let has_failed = |placement: &Placement| placement.ready == 0 && !placement.problem.is_empty();
     let mut instances = Box::pin(session.client.list(Some(service))).await.map_err(failed)?.value;
     let is_all_out = !instances.is_empty() && instances.iter().all(|instance| instance.status != Status::Up);

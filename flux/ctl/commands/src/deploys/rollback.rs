@@ -39,7 +39,9 @@ pub(crate) async fn roll_back(session: &mut Session<'_>, what: &RollBack) -> Res
     }
     let change = loop {
         let result = client.rollback(service, undone, to).await;
-        let is_refused = result.as_ref().is_err_and(|error| error.code() == Code::Precondition);
+        let is_refused = result
+            .as_ref()
+            .is_err_and(|error| matches!(error.code(), Code::Precondition | Code::LostBalancers));
         if is_refused && latest.phase != DeployPhase::Done {
             latest = super::latest(session, service).await?;
             if latest.id == undone && latest.outcome.is_some() {

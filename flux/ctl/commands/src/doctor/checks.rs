@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use flux_client::internal::is_loopback;
 use flux_client::{
-    Code, Error, ErrorKind, Identity, Member, NodeStatus, ParticipantInfo, ParticipantState, Role, TokenInfo,
+    Code, Error, Identity, Member, NodeStatus, ParticipantInfo, ParticipantState, Role, TokenInfo,
 };
 use flux_input::command;
 use flux_session::output::time;
@@ -240,7 +240,7 @@ fn reachability(cluster: &Observations, report: &mut Report) -> String {
             Ok(NodeFacts { unreachable: Some(error), .. }) => {
                 let remedy = client_remedy(cluster, name, error);
                 // Clients with the same CA cannot use the node from anywhere.
-                let severity = if error.kind() == ErrorKind::Certificate { Problem } else { Warning };
+                let severity = if error.code() == Code::Certificate { Problem } else { Warning };
                 report.add(
                     severity,
                     format!("node {id} runs, but this machine cannot reach it at {rest}: {error}"),
@@ -303,14 +303,14 @@ fn reachability(cluster: &Observations, report: &mut Report) -> String {
 
 /// Returns the remedy if `error` shows that this client's credentials or endpoints keep it from the node `name`.
 fn client_remedy(cluster: &Observations, name: &str, error: &Error) -> Option<String> {
-    Some(match error.kind() {
-        ErrorKind::Unauthenticated => "check that all nodes have the same root token file".to_owned(),
-        ErrorKind::PermissionDenied => "run doctor with a token that has the grant read".to_owned(),
-        ErrorKind::Certificate => cluster.remedy(
+    Some(match error.code() {
+        Code::Unauthenticated => "check that all nodes have the same root token file".to_owned(),
+        Code::PermissionDenied => "run doctor with a token that has the grant read".to_owned(),
+        Code::Certificate => cluster.remedy(
             &format!("check the clock of {name}, and that its /etc/flux/ca.pem is this client's CA"),
             "renew its certificate, or correct --ca-file",
         ),
-        _ if error.code() == Code::InvalidArgument => "add the node to --endpoints".to_owned(),
+        Code::InvalidArgument => "add the node to --endpoints".to_owned(),
         _ => return None,
     })
 }
@@ -501,7 +501,6 @@ fn certificates(cluster: &Observations, report: &mut Report) -> String {
 fn balancers(cluster: &Observations, report: &mut Report) -> String {
     let roster = match &cluster.balancers {
         Ok(roster) => roster,
-        Err(error) if error.code() == Code::Unimplemented => return "this registry has no roster".to_owned(),
         Err(error) => {
             let remedy = "the roster needs a leader, and a token with the grant read";
             report.add(Warning, format!("the balancers were not checked: {error}"), remedy);
@@ -549,13 +548,13 @@ fn access(cluster: &Observations, report: &mut Report) -> String {
                     anonymous.entry(&facts.anonymous_grants[..]).or_default().push(member);
                 }
             }
-            Err(error) if error.code() != Code::Unimplemented => {
+            Err(error) => {
                 let message = format!("access to node {} was not checked: {error}", member.id);
                 let place =
                     if facts.unreachable.is_some() { "on a machine that reaches the node" } else { "again" };
                 report.add(Warning, message, &format!("run doctor {place}"));
             }
-            _ => open.push(member),
+            Ok(_) => open.push(member),
         }
     }
     let set = |keys: &str| {

@@ -22,7 +22,6 @@ pub(super) async fn examine(session: &Session<'_>) -> Vec<Finding> {
     else {
         return Vec::new();
     };
-    // A balancer of an earlier release reports no key, and is left out.
     let mut digests: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();
     for report in &reports {
         let Some(balancer) = report.participant.as_ref().filter(|it| it.state() == State::Connected) else {

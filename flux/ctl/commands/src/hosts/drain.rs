@@ -165,7 +165,7 @@ async fn record(
     }
     let is_recorded = earlier.as_ref() == Some(&drain);
     // A repetition checks again, because its caller is about to stop the host.
-    let objections = Box::pin(safety::objections(session, hosts, host, &mut drain, &rows)).await?;
+    let objections = Box::pin(safety::objections(session, hosts, host, &drain, &rows)).await?;
     if !objections.is_empty() && !flags.force {
         let losses = Vec::from_iter(objections.iter().map(|it| it.what.as_str()));
         let remedies = Vec::from_iter(BTreeSet::from_iter(objections.iter().map(|it| it.remedy)));

@@ -2,15 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use flux_client::Role;
-use flux_records::drain::{FEATURE, HostDrain};
+use flux_client::{ParticipantState, Role};
+use flux_records::drain::HostDrain;
 use flux_session::registry::host_list::has_role;
 use flux_session::{CliError, Session};
 use futures_util::future::join_all;
 use proto::registry::v1 as wire;
 use wire::loss::Need;
 
-use super::{call_failed, level_8, member};
+use super::{call_failed, member};
 use crate::drains::Rows;
 use crate::{floating, losses, peer_view};
 
@@ -29,7 +29,7 @@ pub(super) async fn objections(
     session: &Session<'_>,
     hosts: &[wire::Host],
     host: &wire::Host,
-    own: &mut HostDrain,
+    own: &HostDrain,
     rows: &Rows,
 ) -> Result<Vec<Objection>, CliError> {
     let failed = |error| call_failed(&format!("cannot drain {}", host.name), error);
@@ -43,34 +43,28 @@ pub(super) async fn objections(
         remedy: OTHER_HOST,
     };
     let mut objections = Vec::new();
-    if let Some(losses) = losses::read(session, None, own.addresses.clone()).await.map_err(failed)? {
-        let is_lost =
-            |service: &str| losses.iter().any(|it| it.service == service && it.need() == Need::Service);
-        for loss in &losses {
-            let remedy = match loss.need() {
-                // A scheduler runs only once, so each drain of its host would need --force, which waives every other check.
-                Need::Jobs => {
-                    session.log(&format!(
-                        "warning: {} has the last worker of {}, whose jobs wait while the host is stopped",
-                        host.name, loss.service
-                    ));
-                    continue;
-                }
-                Need::Service => {
-                    objections.push(last_copy(&loss.service));
-                    continue;
-                }
-                _ if is_lost(&loss.service) => continue,
-                Need::Route => SWITCHOVER,
-                Need::HeldRequests => "wait for the end of the deploy or restart",
-                _ => OTHER_HOST,
-            };
-            objections.push(Objection { what: format!("{}: {}", loss.service, loss.problem), remedy });
-        }
-    } else {
-        let row = rows.by_host.get(&host.name).map(|it| &it.0);
-        let services = Box::pin(level_8::prepare(session, own, row, &others)).await.map_err(failed)?;
-        objections.extend(services.iter().map(|service| last_copy(service)));
+    let losses = losses::read(session, None, own.addresses.clone()).await.map_err(failed)?;
+    let is_lost = |service: &str| losses.iter().any(|it| it.service == service && it.need() == Need::Service);
+    for loss in &losses {
+        let remedy = match loss.need() {
+            // A scheduler runs only once, so each drain of its host would need --force, which waives every other check.
+            Need::Jobs => {
+                session.log(&format!(
+                    "warning: {} has the last worker of {}, whose jobs wait while the host is stopped",
+                    host.name, loss.service
+                ));
+                continue;
+            }
+            Need::Service => {
+                objections.push(last_copy(&loss.service));
+                continue;
+            }
+            _ if is_lost(&loss.service) => continue,
+            Need::Route => SWITCHOVER,
+            Need::HeldRequests => "wait for the end of the deploy or restart",
+            _ => OTHER_HOST,
+        };
+        objections.push(Objection { what: format!("{}: {}", loss.service, loss.problem), remedy });
     }
     let servers = Box::pin(server_losses(session, hosts, host, &others)).await?;
     objections.extend(servers.into_iter().map(|what| Objection { what, remedy: OTHER_HOST }));
@@ -104,22 +98,13 @@ async fn server_losses(
         }
     }
 
-    let reports = Box::pin(client.reports(None, "")).await.map_err(failed)?;
-    let connected = |name: &str| {
-        let is_it =
-            |it: &wire::Participant| it.name == name && it.state() == wire::participant::State::Connected;
-        reports.iter().find(|report| report.participant.as_ref().is_some_and(is_it))
+    let roster = Box::pin(client.participants()).await.map_err(failed)?.value;
+    let is_connected = |name: &str| {
+        roster.iter().any(|balancer| balancer.name == name && balancer.state == ParticipantState::Connected)
     };
-    if let Some(report) = connected(&host.name).filter(|_| has_role(host, "balancer")) {
-        if report.reported && !report.features.iter().any(|it| it == FEATURE) {
-            losses.push(format!(
-                "the balancer of {} is of an earlier release, and would stay in service",
-                host.name
-            ));
-        }
-        if !remaining.iter().any(|other| has_role(other, "balancer") && connected(&other.name).is_some()) {
-            losses.push(format!("{} has the last balancer", host.name));
-        }
+    let has_balancer = |host: &wire::Host| has_role(host, "balancer") && is_connected(&host.name);
+    if has_balancer(host) && !remaining.iter().any(|other| has_balancer(other)) {
+        losses.push(format!("{} has the last balancer", host.name));
     }
     for (address, holders) in floating::read(client).await.map_err(failed)? {
         let candidates = holders.candidates();

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use flux_client::{Code, Error};
+use flux_client::Error;
 use flux_session::output::{line, table, unix_ms};
 use flux_session::registry::keys::failed;
 use flux_session::{CliError, Session};
@@ -36,12 +36,9 @@ pub(super) async fn list(session: &mut Session<'_>, prefix: &str) -> Result<(), 
     session.print(&table(&COLUMNS, rows))
 }
 
-/// Returns the held locks, each with the name of its holder's token. A cluster without a key store has none.
+/// Returns the held locks, each with the name of its holder's token.
 pub(crate) async fn held_by_token(session: &Session<'_>) -> Result<Vec<(String, String)>, Error> {
-    let locks = match read(session, "").await {
-        Err(error) if error.code() == Code::Unimplemented => Vec::new(),
-        result => result?.locks,
-    };
+    let locks = read(session, "").await?.locks;
     Ok(locks.into_iter().map(|lock| (lock.key, lock.holder.unwrap_or_default().owner)).collect())
 }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 use flux_client::tables::TableOutcome;
-use flux_client::{Client, Code, RouteInfo, RoutesChange, RoutesChanged};
+use flux_client::{Client, RouteInfo, RoutesChange, RoutesChanged};
 use flux_input::command;
 use flux_input::file::{self, Streams};
 use flux_routes::{GivenRoute, RoutesFile, StoredRoute};
@@ -61,7 +61,6 @@ pub(crate) struct Change<'a> {
     only_adds: bool,
     /// Whether the user may have expected the other routes to stay.
     suggests_add: bool,
-    allow_public: bool,
     /// The name of each stored route that loses options, and their description.
     losses: Vec<(String, String)>,
     /// Whether one of them has a policy.
@@ -123,17 +122,17 @@ impl ChangeFlags {
         let given = routes.iter().map(StoredRoute::json);
         let request = match &others {
             Some(others) => RoutesChange::replace(given.chain(others.iter().map(String::as_str))),
-            None => RoutesChange::add_missing(given),
+            None => RoutesChange::add_missing(given).add_removed(),
         };
         let suggests_add = !self.add && !routes.is_empty() && self.routes_file.is_none();
         let request = if self.share_host { request.share_host() } else { request };
+        let request = if self.allow_public { request.allow_public() } else { request };
         let hosts = routes.iter().flat_map(StoredRoute::hosts).map(ToString::to_string).collect();
         Ok(Some(Change {
             service,
             request,
             only_adds: others.is_none(),
             suggests_add,
-            allow_public: self.allow_public,
             has_policy: routes.iter().any(has_policy),
             hosts,
             losses,
@@ -305,22 +304,14 @@ impl Change<'_> {
         }
     }
 
-    /// An older node knows neither `allow_public` nor `add_removed`, so they are sent only to a node that objects.
-    async fn send(&self, client: &Client, mut request: RoutesChange) -> Result<RoutesChanged, CliError> {
+    async fn send(&self, client: &Client, request: RoutesChange) -> Result<RoutesChanged, CliError> {
         let failed = |error| refused(self.service, error, "--share-host");
-        let check = async |request: &RoutesChange| {
-            Box::pin(client.set_routes(self.service, request.clone().dry_run())).await.map_err(failed)
-        };
-        if self.only_adds && !check(&request).await?.value.skipped.is_empty() {
-            request =
-                if self.allow_public { request.add_removed().allow_public() } else { request.add_removed() };
-            require_all(check(&request).await?.value)?;
+        if self.only_adds {
+            // The registry would store the routes that it does not skip.
+            let checked = Box::pin(client.set_routes(self.service, request.clone().dry_run())).await;
+            require_all(checked.map_err(failed)?.value)?;
         }
-        let mut answer = client.set_routes(self.service, request.clone()).await;
-        if self.allow_public && answer.as_ref().is_err_and(|error| error.code() == Code::Precondition) {
-            answer = client.set_routes(self.service, request.allow_public()).await;
-        }
-        require_all(answer.map_err(failed)?.value)
+        require_all(client.set_routes(self.service, request).await.map_err(failed)?.value)
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flux_client::{Code, Error, FOLLOWER_KEY, ServiceSettings, Settings};
+use flux_client::{Error, FOLLOWER_KEY, ServiceSettings, Settings};
 use flux_records::history::DataSource;
 use flux_records::{KEY_SEPARATOR, Pause, Table, recorded_version};
 use flux_routes::tags::Format;
@@ -145,8 +145,6 @@ fn route_tags(instance: &wire::Instance) -> Option<Digest> {
 /// The backup beside the cluster, as it was before the restore.
 #[derive(Default)]
 pub(super) struct Comparison {
-    /// Whether the backup has rows that older nodes cannot read.
-    needs_level_5: bool,
     /// The backup's position in its cluster's log.
     pub saved_index: u64,
     /// Set if the cluster was rebuilt or recovered.
@@ -170,22 +168,10 @@ impl Comparison {
     pub async fn read(
         session: &Session<'_>,
         file: &mut BackupFile,
-        has_tables: bool,
         replace: bool,
     ) -> Result<Comparison, CliError> {
         let (mut both, failed) = (Comparison::default(), |error| CliError::call("cannot restore", error));
         both.read_file(file)?;
-        let mut grants =
-            file.extras.tokens.iter().flat_map(|token| &token.info).flat_map(|info| &info.grants);
-        if both.needs_level_5 || grants.any(|grant| grant.split(':').next() == Some("logs")) {
-            session.client.placements(None).await.map_err(|error| match error.code() {
-                Code::Unimplemented => CliError::Refused {
-                    what: "the backup's grants, deploys or placements need feature level 5, which this cluster has not reached".to_owned(),
-                    hint: "nothing was restored; upgrade all nodes, and start or remove those that are stopped".to_owned(),
-                },
-                _ => failed(error),
-            })?;
-        }
         let add = |instance: wire::Instance| {
             both.add_live(&instance);
             if replace && !both.saved.instances.contains(&digest(&instance.id)) {
@@ -193,16 +179,12 @@ impl Comparison {
             }
         };
         both.live.cluster_id = each_instance(session, add).await.map_err(failed)?;
-        both.live.settings = match session.client.settings().await {
-            Ok(answer) => answer.value.services,
-            Err(error) if error.code() == Code::Unimplemented => BTreeMap::new(),
-            Err(error) => return Err(failed(error)),
-        };
+        both.live.settings = session.client.settings().await.map_err(failed)?.value.services;
         for table in Table::ALL {
             let is_replaced = replace && matches!(table, Table::Routes | Table::Pauses);
             let guards_routes = table == Table::Claims && file.has(Table::Routes);
             let has_source = table == Table::Hosts && !both.is_same_cluster();
-            if has_tables && (is_replaced || guards_routes || has_source || file.has(table)) {
+            if is_replaced || guards_routes || has_source || file.has(table) {
                 both.read_table(session, table, is_replaced).await.map_err(failed)?;
             }
         }
@@ -270,9 +252,6 @@ impl Comparison {
                         ),
                         hint: "nothing was restored; upgrade registryctl".to_owned(),
                     })?;
-                    let is_json = |row: &wire::TableRow| row.value.starts_with(&[flux_records::DEPLOYS_JSON]);
-                    self.needs_level_5 |= table == Table::Placements
-                        || (table == Table::Deploys && saved.rows.iter().any(is_json));
                     saved.rows.iter().for_each(|row| self.saved.add_row(table, row));
                 }
             }
@@ -349,15 +328,7 @@ pub(super) async fn each_instance(
 ) -> Result<String, Error> {
     let mut request = wire::ListInstancesRequest { page_size: PAGE_INSTANCES, ..Default::default() };
     loop {
-        let page = match session.call(request.clone()).await {
-            // Release 0.1.0 has no pages.
-            Err(error) if error.code() == Code::Unimplemented => {
-                let all = session.call(wire::ListRequest::default()).await?;
-                all.value.instances.into_iter().for_each(each);
-                return Ok(all.cluster_id);
-            }
-            page => page?,
-        };
+        let page = session.call(request.clone()).await?;
         page.value.instances.into_iter().for_each(&mut each);
         if page.value.next_page_token.is_empty() {
             return Ok(page.cluster_id);

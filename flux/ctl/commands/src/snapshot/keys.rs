@@ -45,31 +45,16 @@ pub(super) struct Plan {
 }
 
 impl Plan {
-    /// Fails if the cluster cannot store the backup's keys or their grants.
+    /// Fails if the cluster cannot store the backup's keys.
     pub async fn read(
         session: &Session<'_>,
         rules: &Rules<'_>,
         file: &mut BackupFile,
     ) -> Result<Plan, CliError> {
-        let mut grants =
-            file.extras.tokens.iter().flat_map(|token| &token.info).flat_map(|info| &info.grants);
-        let needs_store = file.has_named(KEYS_TABLE) || grants.any(|grant| grant.starts_with("kv-"));
-        if !needs_store && !rules.flags.reverts(Revert::Keys) {
+        if !file.has_named(KEYS_TABLE) && !rules.flags.reverts(Revert::Keys) {
             return Ok(Plan::default());
         }
-        let mut plan = match Plan::list(session).await {
-            Ok(plan) => plan,
-            Err(error) if error.code() != Code::Unimplemented => {
-                return Err(CliError::call("cannot restore", error));
-            }
-            Err(_) if !needs_store => return Ok(Plan::default()),
-            Err(_) => {
-                return Err(CliError::Refused {
-                    what: "the backup's keys or their grants need feature level 7, which this cluster has not reached".to_owned(),
-                    hint: "nothing was restored; upgrade all nodes, and start or remove those that are stopped".to_owned(),
-                });
-            }
-        };
+        let mut plan = Plan::list(session).await.map_err(|error| CliError::call("cannot restore", error))?;
         let bytes = plan.compare(rules, file)?;
         if bytes > plan.bytes.max(plan.bytes_max) {
             return Err(CliError::Refused {
@@ -190,17 +175,7 @@ impl Plan {
         }
         let row =
             self.state.clone().unwrap_or_else(|| SavedKey::State { revision: 0, lifetime_ms: 0 }.to_row());
-        match job.session.call(request(vec![row], false)).await {
-            Ok(_) => {}
-            // The cluster has no key store.
-            Err(error)
-                if self.state.is_none()
-                    && matches!(error.code(), Code::Unimplemented | Code::InvalidArgument) =>
-            {
-                return Ok(());
-            }
-            Err(error) => return Err(job.failed("keys", error)),
-        }
+        job.session.call(request(vec![row], false)).await.map_err(|error| job.failed("keys", error))?;
         let locks = job.session.call(wire::ListLocksRequest::default()).await;
         let wait = Duration::from_millis(
             locks.map_err(|error| job.failed("keys", error))?.value.recovery_wait_ms.into(),

@@ -16,7 +16,7 @@ use super::index::{Comparison, each_instance};
 use super::job::Job;
 use super::rules::Rules;
 use super::selection::{Kind, Selector};
-use super::{instances, keys, level, rows, settings, tokens};
+use super::{instances, keys, rows, settings, tokens};
 use crate::repeat;
 
 /// The bounds of the wait for running hosts, which is otherwise their TTL. A host retries at least every 5 s.
@@ -126,10 +126,8 @@ async fn restore(session: &mut Session<'_>, flags: &Restore, file: &mut BackupFi
     if !file.extras.tokens.is_empty() {
         tokens::require_authentication(session).await?;
     }
-    let has_level_4 = level::check(session, &file.extras).await?;
     let revision = check_catalog(session, flags).await?;
-    let rules =
-        Rules::new(flags, Box::pin(Comparison::read(session, file, has_level_4, flags.replace)).await?);
+    let rules = Rules::new(flags, Box::pin(Comparison::read(session, file, flags.replace)).await?);
     rows::check_room(&rules, file)?;
     settings::check_room(&rules)?;
     Box::pin(tokens::check_room(session, &rules, &file.extras.tokens)).await?;
@@ -142,7 +140,7 @@ async fn restore(session: &mut Session<'_>, flags: &Restore, file: &mut BackupFi
 
     // A client that gets its token back must find its keys, and must not get a lock too early.
     Box::pin(keys.restore(&mut job, file)).await?;
-    Box::pin(settings::restore(&mut job, has_level_4)).await?;
+    Box::pin(settings::restore(&mut job)).await?;
     restore_tables(&mut job, file, Stage::BeforeRoutes).await?;
     restore_tables(&mut job, file, Stage::Routes).await?;
     instances::restore(&mut job, file, &|service| !awaited.contains_key(service)).await?;

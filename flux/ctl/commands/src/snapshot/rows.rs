@@ -2,7 +2,6 @@
 
 use std::mem::take;
 
-use flux_client::Code;
 use flux_records::history::DataSource;
 use flux_records::{Limits, Table};
 use flux_session::CliError;
@@ -178,16 +177,8 @@ impl Batch {
         if request.rows.is_empty() || job.flags.dry_run {
             return Ok(());
         }
-        let (kind, sent) = (Record::row(self.table, &request.rows[0]).kind, request.rows.len() as u32);
-        let reply = match job.session.call(request).await {
-            // Release 0.1.2 does not remember removed routes.
-            Err(error) if self.table == Table::Claims && error.code() == Code::InvalidArgument => {
-                job.log("skipped the records of removed routes: upgrade the nodes to restore them");
-                job.tally.refused(kind, sent);
-                return Ok(());
-            }
-            reply => reply.map_err(|error| job.failed(table, error))?.value,
-        };
+        let kind = Record::row(self.table, &request.rows[0]).kind;
+        let reply = job.session.call(request).await.map_err(|error| job.failed(table, error))?.value;
         job.tally.refused(kind, reply.skipped.len() as u32);
         reply.skipped.iter().for_each(|why| job.log(&format!("skipped a {kind}: {why}")));
         Ok(())

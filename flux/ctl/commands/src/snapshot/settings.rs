@@ -37,7 +37,7 @@ pub(super) fn check_room(rules: &Rules<'_>) -> Result<(), CliError> {
 
 /// `--keep` skips the services that have settings, so each service's are written in one call. `--replace` also resets
 /// the services that are not in the file.
-pub(super) async fn restore(job: &mut Job<'_, '_>, has_level_4: bool) -> Result<(), CliError> {
+pub(super) async fn restore(job: &mut Job<'_, '_>) -> Result<(), CliError> {
     let settings = job.rules.both.saved.settings.clone();
     let current = job.rules.both.live.settings.clone();
     let (defaults, replace) = (ServiceSettings::default(), job.flags.replace);
@@ -56,12 +56,6 @@ pub(super) async fn restore(job: &mut Job<'_, '_>, has_level_4: bool) -> Result<
             (change.calls.tcp_port, change.calls.tcp_tag) = (None, None);
         }
         let shares = plan_shares(job, service, saved, current.get(service), &mut change)?;
-        if !has_level_4 {
-            change.min_drain = None;
-            if change.previous_traffic.take().is_some_and(|previous| !previous.is_empty()) {
-                job.log(&format!("skipped the previous shares of {service}: they need feature level 4"));
-            }
-        }
         if change != SettingsChange::default() && !job.flags.dry_run {
             write(job, service, change, &shares).await?;
         }
@@ -117,7 +111,6 @@ fn plan_settings(
     job.report(&Record::settings(service, saved), &action)?;
     if !is_kept {
         (change.min_ready, change.min_drain) = (Some(saved.min_ready), Some(saved.min_drain));
-        // Older clusters refuse the field.
         change.max_requests = Some(saved.max_requests).filter(|max| *max != max_requests);
         change.calls = calls;
     }

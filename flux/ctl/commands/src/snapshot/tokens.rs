@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flux_client::Code;
 use flux_session::{CliError, Session};
 use proto::registry::v1 as wire;
 
@@ -21,8 +20,8 @@ const OVERHEAD_BYTES: usize = 160;
 pub(super) async fn require_authentication(session: &Session<'_>) -> Result<(), CliError> {
     match session.client.whoami().await {
         Ok(answer) if answer.value.authentication_enabled && answer.value.name != "anonymous" => Ok(()),
-        Err(error) if error.code() != Code::Unimplemented => Err(CliError::call("cannot restore", error)),
-        _ => Err(CliError::Refused {
+        Err(error) => Err(CliError::call("cannot restore", error)),
+        Ok(_) => Err(CliError::Refused {
             what: "the backup has tokens, which only a client that authenticates with a token can restore"
                 .to_owned(),
             hint: "start the nodes with --root-token-file and give that token, or add --skip-tokens"

@@ -2,7 +2,7 @@
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use flux_client::{Code, Error, TokenInfo};
+use flux_client::{Error, TokenInfo};
 use flux_session::flags::instance::Reason;
 use flux_session::output::{line, table};
 use flux_session::{CliError, Session};
@@ -85,14 +85,7 @@ pub(super) async fn run(session: &mut Session<'_>, what: &Revoke) -> Result<(), 
         }
         revoked.extend(due);
     }
-    let mut after = hosts(session).await.map_err(failed)?;
-    // A node of release 0.1.2 does not revoke them itself.
-    for invitation in after.invitations.iter().filter(|one| revoked.contains(&one.created_by)) {
-        let mut request = wire::RevokeInvitationRequest::default();
-        (request.id, request.by, request.why) = (invitation.id.clone(), session.actor(), reason.why.clone());
-        session.call(request).await.map_err(failed)?;
-    }
-    after.invitations.retain(|one| !revoked.contains(&one.created_by));
+    let after = hosts(session).await.map_err(failed)?;
     if is_own {
         revoke(name).await?;
     }
@@ -134,13 +127,7 @@ pub(super) async fn run(session: &mut Session<'_>, what: &Revoke) -> Result<(), 
 }
 
 async fn hosts(session: &Session<'_>) -> Result<wire::ListHostsResponse, Error> {
-    match session.call(wire::ListHostsRequest::default()).await {
-        // Not every node supports hosts.
-        Err(error) if matches!(error.code(), Code::Unimplemented | Code::Precondition) => {
-            Ok(wire::ListHostsResponse::default())
-        }
-        result => result.map(|answer| answer.value),
-    }
+    Ok(session.call(wire::ListHostsRequest::default()).await?.value)
 }
 
 impl Remaining {

@@ -1,10 +1,13 @@
 use expect_test::expect;
 use flux_client::{InstanceTraffic, VersionTraffic};
+use proto::registry::v1 as wire;
 
 use super::*;
 
 fn answer<T>(value: T) -> Answer<T> {
-    Answer { revision: 7, cluster_id: "c1".to_owned(), node_id: 1, age: Duration::ZERO, value }
+    let header =
+        wire::ResponseHeader { revision: 7, cluster_id: "c1".to_owned(), node_id: 1, ..Default::default() };
+    Answer::new(header, value)
 }
 
 fn summary(attempts: u64, failures: u64, p95_ms: f64) -> TrafficSummary {
@@ -31,8 +34,9 @@ fn traffic() -> [ServiceTraffic; 1] {
 
 #[test]
 fn traffic_follows_the_other_columns() {
-    let service = |name: &str| ServiceSummary { name: name.into(), instances: 2, up: 2 };
-    let instance = |id: &str| Instance { id: id.into(), ..Instance::new("web", "h", 1) };
+    let service =
+        |name: &str| ServiceSummary::from(wire::ServiceSummary { name: name.into(), instances: 2, up: 2 });
+    let instance = |id: &str| Instance::new("web", "h", 1).id(id);
     let output = Output { json: false };
     expect![[r#"
         SERVICE  INSTANCES  UP  RATE   FAILED  P95    TRAFFIC   VERSIONS
@@ -56,7 +60,8 @@ fn traffic_follows_the_other_columns() {
 
 #[test]
 fn json_gains_one_field() {
-    let list = answer(vec![ServiceSummary { name: "web".into(), instances: 2, up: 2 }]);
+    let list =
+        answer(vec![ServiceSummary::from(wire::ServiceSummary { name: "web".into(), instances: 2, up: 2 })]);
     let output = Output { json: true };
     let mut value: Value =
         serde_json::from_str(&services(&output, &list, &traffic(), &Services::new(), &Notes::new())).unwrap();

@@ -7,7 +7,6 @@ use std::str::FromStr;
 use age::secrecy::ExposeSecret;
 use age::x25519::{Identity, Recipient};
 use flux_client::internal::{self, Sources, TokenSource};
-use flux_client::{Code, Error};
 use flux_input::file::{self, Streams};
 use flux_session::host::layout::{self, BACKUP_KEY, BACKUP_RECIPIENTS, Layout, failed};
 use flux_session::{CliError, Session, client};
@@ -28,13 +27,12 @@ pub(crate) fn found(layout: &Layout, changes: &mut Changes<'_>) -> Result<String
     Ok(public)
 }
 
-/// Gives a node of an earlier release the cluster's key, and creates that if there is none. A later failure must not undo
+/// Gives a node that lacks it the cluster's key, and creates that if there is none. A later failure must not undo
 /// this, because other hosts may already use the key.
 pub(super) async fn provide(session: &Session<'_>, layout: &Layout, record: &Record) -> Result<(), CliError> {
     if layout.has(BACKUP_RECIPIENTS) {
         return Ok(());
     }
-    // The other nodes may not know the call yet.
     let (endpoints, mut request) = ([record.endpoint()], wire::ReportBackupRequest::default());
     let mut public = call(session, layout, &endpoints, request.clone()).await?.public_key;
     let is_new = public.is_empty() && !layout.has(BACKUP_KEY);
@@ -132,14 +130,7 @@ pub(super) async fn call(
     let sources = Sources { token, ca_file: Some(layout.path(layout::CA)), ..Sources::default() };
     let answer = async { internal::call(&client(endpoints, &sources, session.timeouts())?, request).await };
     let what = "cannot ask the registry about backups";
-    let explain = |error: Error| match error.code() {
-        Code::Unimplemented => CliError::Refused {
-            what: format!("{what}: {error}"),
-            hint: "before the upgrade, use `registryctl snapshot save FILE`, and copy /etc/flux".to_owned(),
-        },
-        _ => failed(what, &error),
-    };
-    Ok(Box::pin(answer).await.map_err(explain)?.value)
+    Ok(Box::pin(answer).await.map_err(|error| failed(what, &error))?.value)
 }
 
 fn store_public(layout: &Layout, public: &str) -> Result<(), CliError> {

@@ -108,8 +108,8 @@ async fn rotate(
     request.rotates = true;
     let cluster = key::call(session, layout, &layout.endpoints()?, request.clone()).await?;
     if cluster.public_key != request.public_key {
-        let what = "a node is too old to rotate the backup key".to_owned();
-        return Err(CliError::Refused { what, hint: "upgrade all nodes".to_owned() });
+        let what = "the registry has not stored the new backup key".to_owned();
+        return Err(CliError::Refused { what, hint: "repeat the command".to_owned() });
     }
     key::remind(session, layout);
     Ok(cluster)

@@ -13,6 +13,7 @@ use super::archive::Archive;
 use crate::config::differences::parse;
 use crate::config::files::{REGISTRY_KEY, scalar};
 use crate::config::lines::with_line;
+use crate::config::migrate;
 use crate::config::record::{BALANCER, NODE, Record};
 use crate::config::service_files::env_value;
 use crate::config::shared::{NODE_ACCESS_KEYS, Shared};
@@ -123,13 +124,7 @@ impl Move<'_> {
     }
 
     fn balancer(&self, session: &Session<'_>, saved: &str) -> Result<String, CliError> {
-        // Releases up to 0.1.4 wrote this key, whose successor is `reconnectAfter`.
-        let successor = if parse(saved)["reconnectAfter"].is_null() {
-            "\nreconnectAfter:"
-        } else {
-            "\n# streamDrainTimeout:"
-        };
-        let saved = saved.replace("\nstreamDrainTimeout:", successor);
+        let saved = migrate::rename_balancer_keys(saved);
         let mut text = self.listeners(&self.paths(&saved), |address| format!("\"{address}\""));
         for (key, value) in
             [("name: ", self.record.name.clone()), (REGISTRY_KEY, self.layout.endpoints()?.join(","))]

@@ -1,4 +1,4 @@
-//! How this host differs from one that is set up today, for the warnings of `invite` and `doctor`.
+//! How this host differs from a new one, for the warnings of `invite` and `doctor`.
 
 use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
@@ -7,12 +7,11 @@ use flux_config::{BALANCER_DEFAULTS, yaml};
 use flux_session::host::internal_listener::{NOT_LISTENING_REMEDY, is_listening, parse_url, url_in};
 use flux_session::host::layout::{BALANCER_CONFIG, CLIENT_ENV, Layout};
 use flux_supervisor::is_own;
-use serde_json::{Value, json};
+use serde_json::Value;
 
 use super::files::{ROUTES_SECTION, listeners_section};
 use super::record::Record;
 use super::shared::to_json;
-use crate::system::units;
 
 /// The keys of `balancer.yaml` whose values belong to one host.
 const OWN_KEYS: [&str; 9] = [
@@ -62,8 +61,8 @@ pub(crate) fn left_behind(layout: &Layout) -> Vec<String> {
     keys
 }
 
-/// Describes what an earlier release has left on this host, and a missing internal listener, each with its remedy.
-pub(crate) async fn outdated(layout: &Layout) -> Vec<(String, String)> {
+/// Describes a lost address and a missing internal listener, each with its remedy.
+pub(crate) fn faults(layout: &Layout) -> Vec<(String, String)> {
     let mut found = Vec::new();
     if layout.is_system
         && let Ok(Some(Record { address, .. })) = Record::read(layout)
@@ -84,45 +83,11 @@ pub(crate) async fn outdated(layout: &Layout) -> Vec<(String, String)> {
             format!("nothing listens on {address}, so this host's programs cannot call internal services");
         found.push((message, NOT_LISTENING_REMEDY.to_owned()));
     }
-    let sharing = units_of_shared_user(layout).await;
-    if !sharing.is_empty() {
-        found.push((
-            format!(
-                "services that share the user flux-run can read each other's tokens, variables and files: {}",
-                sharing.join(", ")
-            ),
-            format!("run `systemctl restart {}`, and then `doctor` on the next host", sharing.join(" ")),
-        ));
-    }
-    // The route is not narrowed unasked, because it may be all that hides an application's metrics at /metrics/.
-    let is_too_wide =
-        |route: &Value| route["name"] == "hide-metrics" && route["match"] == json!({"path": "/metrics"});
-    let settings = balancer_settings(layout);
-    if settings["registryRoutes"] == true
-        && settings["routes"].as_array().is_some_and(|all| all.iter().any(is_too_wide))
-    {
-        found.push((
-            "the route hide-metrics responds with 404 to every site's pages below /metrics/".to_owned(),
-            format!(
-                "change its path to `{{ exact: /metrics }}` in {} and reload the balancer, or rename the route to keep them hidden",
-                layout.shown(BALANCER_CONFIG)
-            ),
-        ));
-    }
     found
 }
 
-async fn units_of_shared_user(layout: &Layout) -> Vec<String> {
-    if !layout.is_system || !layout.has("run/systemd/system") {
-        return Vec::new();
-    }
-    let text = units::query("systemctl", &["show", "--property=Id,User", "flux-run@*.service"]).await;
-    let sharing = text.split("\n\n").filter(|unit| unit.lines().any(|line| line == "User=flux-run"));
-    sharing.flat_map(str::lines).filter_map(|line| line.strip_prefix("Id=")).map(str::to_owned).collect()
-}
-
 /// Returns null if the file cannot be read.
-fn balancer_settings(layout: &Layout) -> Value {
+pub(super) fn balancer_settings(layout: &Layout) -> Value {
     parse(&layout.read(BALANCER_CONFIG).ok().flatten().unwrap_or_default())
 }
 

@@ -1,5 +1,11 @@
 //! Edits one line of a file that its user may have changed.
 
+use std::net::IpAddr;
+
+use flux_session::host::layout::{self, Layout};
+
+use crate::system::unit_syntax::assignments;
+
 /// Replaces the line that starts with `key`, or appends one if `adds` is set and the key is absent. Returns `None` for a
 /// value that does not end on its line, which a user must have written.
 pub(crate) fn with_line(text: &str, key: &str, value: &str, adds: bool) -> Option<String> {
@@ -26,4 +32,10 @@ pub(crate) fn with_balancer_key(text: &str, line: &str) -> String {
         Some((before, after)) => format!("{before}\n{line}\nadmin:{after}"),
         None => format!("{line}\n{text}"),
     }
+}
+
+/// Returns the address at which this host's services run unless they have `--host`.
+pub(crate) fn recorded_address(layout: &Layout) -> Option<IpAddr> {
+    let variables = assignments(&layout.read(layout::CLIENT_ENV).ok()??);
+    variables.iter().rfind(|it| it.name == flux_supervisor::ADDRESS_VARIABLE)?.value.parse().ok()
 }

@@ -13,10 +13,12 @@ use crate::system::unit_syntax::assignments;
 
 const BEGIN: &str = "# `registryctl install` replaces the lines up to the next comment.\n";
 const END: &str = "# Give variables with `install --env-file`. Any that follow here have systemd's syntax, and reach no container.\n";
-const END_OF_0_1_2: &str = "# Variables for the program may follow. `systemctl reload` applies them.\n";
 
 /// The start of the comment with the flags of `install` that the supervisor does not get. JSON follows.
 const OTHER_FLAGS: &str = "# For `registryctl describe`: ";
+
+/// The comment with which release 0.1.2 has ended its lines.
+const END_OF_0_1_2: &str = "# Variables for the program may follow. `systemctl reload` applies them.\n";
 
 /// Release 0.1.6 has written this variable. It no longer has an effect.
 const REPLACE_HUNG_VARIABLE: &str = "FLUX_REPLACE_HUNG";

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use flux_client::internal::{Sources, TokenSource};
-use flux_client::{Client, ErrorKind};
+use flux_client::{Client, Code};
 use flux_runtime::systemd;
 use flux_session::host::layout::{self, Layout};
 use flux_session::{CliError, Session};
@@ -193,9 +193,7 @@ fn follow_cluster(session: &Session<'_>, layout: &Layout) -> impl Stream<Item = 
                         let pause = cluster.poll_interval();
                         return Some((cluster, (Some(current), pause)));
                     }
-                    Err(error) if error.kind() == ErrorKind::Unauthenticated => {
-                        pause = pause.max(REJECTED_PAUSE)
-                    }
+                    Err(error) if error.code() == Code::Unauthenticated => pause = pause.max(REJECTED_PAUSE),
                     Err(_) => {}
                 }
             }

@@ -7,12 +7,12 @@ use flux_session::host::layout::{BALANCER_CONFIG, Layout};
 use flux_session::host::secret;
 use flux_session::{CliError, Session};
 
-use super::guard::{self, rules};
+use super::guard::{PRIORITY_FILE, STATES_FIFO, rules};
 use super::settings::{self, DIRECTORY, HEADER, Settings};
-use super::{interfaces, release_0_1_4, takeover};
+use super::{interfaces, takeover};
 use crate::config::differences::parse;
-use crate::config::lines;
 use crate::config::record::Record;
+use crate::config::{lines, migrate};
 use crate::system::changes::Changes;
 use crate::system::units;
 
@@ -35,12 +35,7 @@ pub(super) fn write(
     changes.directory(DIRECTORY, 0o755, None, None)?;
     let stored = serde_json::to_string_pretty(settings).expect("the settings are valid JSON");
     changes.write(settings::FILE, &stored, 0o600, None)?;
-    match settings.network {
-        Some(_) => changes.remove(release_0_1_4::READY_SCRIPT)?,
-        None => {
-            changes.write(release_0_1_4::READY_SCRIPT, &release_0_1_4::ready_script(record), 0o755, None)?
-        }
-    };
+    changes.remove(migrate::FLOAT_READY_SCRIPT)?;
     match &settings.on_takeover {
         Some(command) => {
             changes.write(takeover::SCRIPT, &takeover::script(settings.address, command), 0o700, None)?
@@ -69,35 +64,18 @@ fn config(layout: &Layout, settings: &Settings, record: &Record) -> Result<Strin
     let lower_peers = settings.peers.keys().filter(|peer| **peer < record.address).count();
     let mut peers: Vec<IpAddr> =
         settings.peers.keys().filter_map(|peer| settings.vrrp_address(*peer)).collect();
-
-    let (states, check, tracking, priority);
-    if settings.network.is_some() {
-        states = format!("    vrrp_notify_fifo {}\n", guard::STATES_FIFO);
-        check = format!("track_file guard {{\n    file {}\n    weight 1\n}}\n", guard::PRIORITY_FILE);
-        tracking = "    track_file {\n        guard\n    }\n";
-        priority = rules::base_priority(lower_peers);
-        if peers.is_empty() {
-            peers.push(if own.is_ipv4() { NO_PEER_V4.into() } else { NO_PEER_V6.into() });
-        }
-    } else {
-        states = String::new();
-        check = release_0_1_4::check(layout);
-        tracking = release_0_1_4::TRACKING;
-        priority = release_0_1_4::priority(lower_peers);
+    if peers.is_empty() {
+        peers.push(if own.is_ipv4() { NO_PEER_V4.into() } else { NO_PEER_V6.into() });
     }
+    let peers = Vec::from_iter(peers.iter().map(|peer| format!("        {peer}\n"))).concat();
+    let priority = rules::base_priority(lower_peers);
 
-    let mut optional = String::new();
-    if !peers.is_empty() {
-        let list = Vec::from_iter(peers.iter().map(|peer| format!("        {peer}\n"))).concat();
-        let _ = write!(
-            optional,
-            "    unicast_src_ip {own}\n    check_unicast_src\n    unicast_peer {{\n{list}    }}\n"
-        );
-    }
+    let mut notifications = String::new();
     if settings.on_takeover.is_some() {
         // After a split network, the host that keeps the address must take it back from the other one.
         let script = layout.shown(takeover::SCRIPT);
-        let _ = write!(optional, "    notify_master {script}\n    notify_master_rx_lower_pri {script}\n");
+        let _ =
+            write!(notifications, "    notify_master {script}\n    notify_master_rx_lower_pri {script}\n");
     }
     Ok(format!(
         "{HEADER}
@@ -108,9 +86,14 @@ global_defs {{
     vrrp_garp_master_refresh 30
     dynamic_interfaces
     max_auto_priority -1
-{states}}}
+    vrrp_notify_fifo {STATES_FIFO}
+}}
 
-{check}
+track_file guard {{
+    file {PRIORITY_FILE}
+    weight 1
+}}
+
 vrrp_instance flux {{
     state BACKUP
     nopreempt
@@ -119,10 +102,17 @@ vrrp_instance flux {{
     priority {priority}
     advert_int 1
     higher_prio_send_advert true
-{optional}    virtual_ipaddress {{
+    unicast_src_ip {own}
+    check_unicast_src
+    unicast_peer {{
+{peers}    }}
+{notifications}    virtual_ipaddress {{
         {address} dev {device}
     }}
-{tracking}}}
+    track_file {{
+        guard
+    }}
+}}
 "
     ))
 }

@@ -29,7 +29,7 @@ pub struct Invite {
     /// The roles that each host takes, separated by commas. `internal` is a balancer with only the internal listener.
     /// With --service or --route, the default is `services`. Otherwise it is `balancer` and `services`, and also
     /// `node` until the cluster has three nodes.
-    #[arg(long, alias = "role", value_delimiter = ',', ignore_case = true, value_parser = [NODE, BALANCER, SERVICES, INTERNAL])]
+    #[arg(long, value_delimiter = ',', ignore_case = true, value_parser = [NODE, BALANCER, SERVICES, INTERNAL])]
     roles: Vec<String>,
     /// The number of hosts that may join.
     #[arg(long = "max-uses", alias = "uses", value_name = "N", default_value = "1")]
@@ -39,10 +39,10 @@ pub struct Invite {
     #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = duration)]
     expires: Duration,
     /// A service that the hosts may install, or a prefix such as shop-*. May be repeated [default: all].
-    #[arg(long = "service", alias = "services", value_name = "SERVICE", value_delimiter = ',')]
+    #[arg(long = "service", value_name = "SERVICE", value_delimiter = ',')]
     services: Vec<String>,
     /// A host name that their services may route, or a wildcard such as *.example.com. May be repeated [default: all].
-    #[arg(long = "route", aliases = ["routes", "host", "hosts"], value_name = "HOST", value_delimiter = ',')]
+    #[arg(long = "route", value_name = "HOST", value_delimiter = ',')]
     routes: Vec<String>,
 }
 

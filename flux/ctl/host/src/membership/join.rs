@@ -8,7 +8,7 @@ use std::time::SystemTime;
 
 use clap::Args;
 use flux_client::internal::{Secret, TokenSource};
-use flux_client::{Error, ErrorKind};
+use flux_client::{Code, Error};
 use flux_input::command;
 use flux_input::file::{self, Streams};
 use flux_session::host::layout::{self, Layout, connect, failed};
@@ -159,7 +159,7 @@ impl Joining<'_> {
         self.connect(session, Some(TokenSource::File(self.layout.path(layout::HOST_TOKEN))))?;
         match session.client.whoami().await {
             Ok(_) => Ok(true),
-            Err(error) if error.kind() == ErrorKind::Unauthenticated => Ok(false),
+            Err(error) if error.code() == Code::Unauthenticated => Ok(false),
             Err(error) => Err(failed("cannot ask the cluster about this host", &error)),
         }
     }

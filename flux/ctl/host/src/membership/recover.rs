@@ -7,7 +7,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use clap::Args;
-use flux_client::ErrorKind;
+use flux_client::Code;
 use flux_commands::{cluster, hosts};
 use flux_input::command;
 use flux_session::host::layout::{self, Layout, failed};
@@ -155,7 +155,7 @@ async fn check_silence(session: &Session<'_>, mut endpoints: Vec<String>) -> Res
     endpoints.dedup();
     let probes = endpoints.iter().map(async |endpoint| {
         let answer = session.client_at(endpoint, session.timeout).ok()?.status().await;
-        let has_responded = answer.map_or_else(|error| error.kind() == ErrorKind::Unauthenticated, |_| true);
+        let has_responded = answer.map_or_else(|error| error.code() == Code::Unauthenticated, |_| true);
         has_responded.then_some(endpoint.as_str())
     });
     let running: Vec<&str> = join_all(probes).await.into_iter().flatten().collect();

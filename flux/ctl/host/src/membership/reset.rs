@@ -7,7 +7,7 @@ use std::time::SystemTime;
 use std::{fs, io};
 
 use clap::Args;
-use flux_client::{ErrorKind, Member, Role};
+use flux_client::{Code, Member, Role};
 use flux_commands::{cluster, hosts};
 use flux_input::command;
 use flux_session::host::layout::{self, BACKUP_KEY, Layout, failed};
@@ -161,7 +161,7 @@ async fn standing(session: &mut Session<'_>, layout: &Layout, record: &Record) -
     layout.connect_as_root(session, &layout.endpoints()?)?;
     match session.client.services().await {
         Ok(_) => {}
-        Err(error) if error.kind() == ErrorKind::Unauthenticated && !record.has(NODE) => {
+        Err(error) if error.code() == Code::Unauthenticated && !record.has(NODE) => {
             return Ok(Standing::Removed);
         }
         Err(error) => return Err(failed("cannot reach the cluster", &error)),

@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use flux_client::internal::{Following, is_endpoint};
-use flux_client::{ErrorKind, Member};
+use flux_client::{Code, Member};
 use flux_session::host::layout::{self, ENDPOINTS_VARIABLE, Layout, failed};
 use flux_session::output::line;
 use flux_session::registry::host_list;
@@ -43,7 +43,7 @@ pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout) -> Result<()
     // The linearizable read finds a node that is up to date.
     let members = async { session.client.services().await.and(session.client.members().await) };
     let members = Box::pin(members).await;
-    if members.as_ref().err().is_none_or(|error| error.kind() == ErrorKind::Unauthenticated) {
+    if members.as_ref().err().is_none_or(|error| error.code() == Code::Unauthenticated) {
         float::follow_membership(session, layout, members.is_ok()).await;
     }
     let members = members.map_err(|error| failed("cannot list the nodes", &error))?.value;

@@ -177,7 +177,7 @@ pub(crate) struct Inspection {
     pub is_replaceable: bool,
     /// The version to which `rollback` would return, or empty.
     pub previous_version: String,
-    /// Whether the host has the directory of `previous_version`. `None` from a host of 0.1.4.
+    /// Whether the host has the directory of `previous_version`. `None` if the flags name no such directory.
     pub has_previous: Option<bool>,
 }
 

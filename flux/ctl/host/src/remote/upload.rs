@@ -110,7 +110,6 @@ pub(super) async fn for_install(
     let left_out = left_out(directory, &flags.env_file);
 
     if let Some(previous) = inspections.iter().map(|it| &it.previous_version).find(|it| !it.is_empty()) {
-        // A host of 0.1.4 does not say whether it has that release, so it neither gives nor gets it.
         let has_it = Vec::from_iter(inspections.iter().map(|it| it.has_previous));
         Box::pin(spread(session, connections, &has_it, &place, previous, &left_out)).await?;
     }

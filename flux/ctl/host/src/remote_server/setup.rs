@@ -4,7 +4,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use flux_client::ErrorKind;
+use flux_client::Code;
 use flux_commands::hosts;
 use flux_session::flags::credentials::authorities;
 use flux_session::host::layout::{self, Layout, failed};
@@ -183,7 +183,7 @@ impl Setup<'_> {
         if let Some(Ok(client)) = token.as_ref().map(|token| layout.client(session, token)) {
             match client.whoami().await {
                 Ok(_) => kept = token,
-                Err(error) if error.kind() == ErrorKind::Unauthenticated => {}
+                Err(error) if error.code() == Code::Unauthenticated => {}
                 Err(error) => return Err(failed("cannot check the context's token", &error)),
             }
         }

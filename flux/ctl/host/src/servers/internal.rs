@@ -33,7 +33,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug, Args)]
 pub struct Internal {
     /// The listener's port [default: 7090].
-    #[arg(long, alias = "internal-port", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     port: Option<u16>,
     /// Also listen for the containers of this network, such as `bridge`. `install --image --uses` does that itself.
     #[arg(long, value_name = "NAME")]

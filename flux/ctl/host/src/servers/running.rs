@@ -41,11 +41,15 @@ impl State {
     }
 }
 
+/// Returns whether the process `pid` runs `/usr/bin/PROGRAM`.
+pub(crate) fn has_installed_file(pid: &str, program: &str) -> io::Result<bool> {
+    let identity = |path: String| fs::metadata(path).map(|file| (file.dev(), file.ino()));
+    Ok(identity(format!("/proc/{pid}/exe"))? == identity(format!("/usr/bin/{program}"))?)
+}
+
 /// Returns whether the process `pid` runs `/usr/bin/PROGRAM`, with the installed libraries.
 pub(crate) fn is_installed(pid: &str, program: &str) -> io::Result<bool> {
-    let identity = |path: String| fs::metadata(path).map(|file| (file.dev(), file.ino()));
-    Ok(identity(format!("/proc/{pid}/exe"))? == identity(format!("/usr/bin/{program}"))?
-        && libraries::replaced_file(pid).is_none())
+    Ok(has_installed_file(pid, program)? && libraries::replaced_file(pid).is_none())
 }
 
 /// Returns the state of `unit` once it is not starting, stopping or reloading, and has either recovered from a crash or

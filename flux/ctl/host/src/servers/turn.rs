@@ -1,12 +1,11 @@
 //! The waits of `upgrade`, and the turns that keep hosts from restarting the same thing at once.
 //!
-//! A turn is an instance that is registered only if its id is free, because nodes of every release support that. Its lease
-//! frees it if its holder dies. A lease can also end under a holder that is cut off, so the next one first checks the
-//! health of the others.
+//! A turn is an instance that is registered only if its id is free. Its lease frees it if its holder dies. A lease can
+//! also end under a holder that is cut off, so the next one first checks the health of the others.
 
 use std::time::Duration;
 
-use flux_client::{Client, Code, Error, ErrorKind, Instance, Status, WriteOptions};
+use flux_client::{Client, Code, Error, Instance, Status, WriteOptions};
 use flux_session::host::layout::failed;
 use flux_session::{CliError, Session};
 use tokio::time::{Instant, sleep};
@@ -32,7 +31,7 @@ pub(crate) enum Obstacle {
 impl From<Error> for Obstacle {
     fn from(error: Error) -> Obstacle {
         let is_passing = error.is_retryable() || matches!(error.code(), Code::Unavailable | Code::Timeout);
-        match is_passing && error.kind() == ErrorKind::Other {
+        match is_passing && !error.is_access_error() {
             true => Obstacle::Wait(format!("the registry: {error}")),
             false => Obstacle::Fatal(failed("cannot continue the upgrade", &error)),
         }

@@ -23,13 +23,6 @@ impl Supervisor {
     pub fn has_dynamic_user(&self) -> bool {
         fs::exists(format!("/run/systemd/dynamic-uid/{}", self.user)).unwrap_or(false)
     }
-
-    /// Returns whether the unit of 0.1.2 or earlier has started it.
-    pub fn is_outdated(&self) -> bool {
-        let environment = fs::read(format!("/proc/{}/environ", self.pid));
-        environment
-            .is_ok_and(|all| !all.split(|byte| *byte == 0).any(|it| it.starts_with(b"FLUX_INSTALLED=")))
-    }
 }
 
 impl Service<'_> {

@@ -46,12 +46,7 @@ pub(crate) async fn examine(layout: &Layout) -> Vec<HostFinding> {
                 format!("export its data, and repeat `registryctl install {name}` with `-- --volume PATH`, or with --overlap if it stores nothing"),
             ));
         }
-        if let Some(port) = Box::pin(service.exposed_port(&run)).await {
-            found.push(HostFinding::problem(
-                format!("port {port} of {name} is published on all of this host's addresses, where no policy protects it"),
-                format!("run `systemctl restart {}`", service.unit),
-            ));
-        } else if let Some(address) = Box::pin(missing(&run)).await.filter(|_| !run.is_worker()) {
+        if let Some(address) = Box::pin(missing(&run)).await.filter(|_| !run.is_worker()) {
             found.push(HostFinding::problem(
                 format!("{name} needs the address {address}, which this host does not have"),
                 format!("bring that address up, or repeat `registryctl install {name}` with another --host or with --nat"),

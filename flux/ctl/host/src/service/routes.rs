@@ -144,11 +144,8 @@ impl Routes<'_> {
             return Ok(None);
         }
         let client = self.client.because("added by registryctl install");
-        let mut answer = Box::pin(client.set_routes(self.service, change.clone())).await;
-        // Unlike a restart, this command may bring a route back. An older node skips none, and does not know the field.
-        if answer.as_ref().is_ok_and(|answer| !answer.value.skipped.is_empty()) {
-            answer = Box::pin(client.set_routes(self.service, change.add_removed())).await;
-        }
+        // Unlike a restart, this command may bring a route back.
+        let answer = Box::pin(client.set_routes(self.service, change.add_removed())).await;
         let what = format!("cannot add the routes of {}", self.service);
         let answer = answer.map_err(|error| match is_host_taken(&error) {
             true => CliError::Refused { what: format!("{what}: {error}"), hint: SHARE_HINT.to_owned() },

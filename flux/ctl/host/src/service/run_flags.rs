@@ -14,10 +14,6 @@ use crate::system::unit_syntax::{assignments, words};
 /// The flags that name a path. The unit has another working directory.
 const PATHS: [&str; 3] = ["directory", "state-dir", "version-file"];
 
-const FLAGS_OF_0_1_2: &str = "any-listener container-port deadline directory drain engine follow grace health-check health-path \
-    health-statuses health-timeout host id image meta pass-credentials policy port route start-timeout state-dir status \
-    stop-signal strip-prefix tag ttl url version version-file weight why zone";
-
 /// The flags that may differ between the hosts of a service. Variables are compared by themselves.
 const OF_ONE_HOST: &str =
     "copies env env-file host id meta nat no-nat status tag url version weight why zone";
@@ -216,31 +212,6 @@ impl RunFlags {
     /// Returns whether a new copy can take the place of a running one.
     pub(super) fn is_replaceable(&self) -> bool {
         parse(&self.service, &self.options(), &self.command, "").is_ok_and(|run| run.is_replaceable())
-    }
-
-    /// Returns whether a supervisor of 0.1.3 would refuse to reload with these flags.
-    pub(super) fn is_newer_than_0_1_3(&self) -> bool {
-        [
-            "nat",
-            "no-nat",
-            "overlap",
-            "discard-volumes",
-            "tcp-port",
-            "buffer-requests",
-            "route-timeout",
-            "share-volumes",
-            "abandon-volume",
-            "replace-hung",
-            "standby",
-        ]
-        .iter()
-        .any(|flag| self.has(flag))
-    }
-
-    /// Returns whether a supervisor of 0.1.2 would refuse to reload with these flags.
-    pub(super) fn needs_current_supervisor(&self) -> bool {
-        self.flags.iter().any(|(flag, _)| !FLAGS_OF_0_1_2.split(' ').any(|old| old == flag))
-            || self.values("port").any(|port| port.eq_ignore_ascii_case("none"))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use flux_client::{Code, ErrorKind};
+use flux_client::Code;
 use flux_session::host::layout::{self, NODE_USER, failed};
 use flux_session::host::secret;
 use flux_session::{CliError, Session};
@@ -25,7 +25,7 @@ impl Service<'_> {
         let client = self.layout.client(session, token.trim())?;
         let mut grants = match Box::pin(client.whoami()).await {
             Ok(answer) => answer.value.grants,
-            Err(error) if error.kind() == ErrorKind::Unauthenticated => Vec::new(),
+            Err(error) if error.code() == Code::Unauthenticated => Vec::new(),
             Err(error) => return Err(failed("cannot ask the registry", &error)),
         };
         grants.retain(|grant| !grant.starts_with("register:") && !grant.starts_with("route"));
@@ -51,7 +51,7 @@ impl Service<'_> {
                 }
                 Ok(held == wanted)
             }
-            Err(error) if error.kind() == ErrorKind::Unauthenticated => Ok(false),
+            Err(error) if error.code() == Code::Unauthenticated => Ok(false),
             Err(error) => Err(failed(&format!("cannot check the token of {}", self.name), &error)),
         }
     }
@@ -90,10 +90,6 @@ impl Service<'_> {
         }
         let what = format!("cannot obtain a token for {}", self.name);
         match session.call(request).await {
-            Ok(answer) if !grants.is_empty() && answer.value.grants.is_empty() => Err(CliError::Refused {
-                what: format!("{what}: the registry is too old for --grant and --tcp-port"),
-                hint: "upgrade all its nodes".to_owned(),
-            }),
             Ok(_) => Ok(Ok(())),
             Err(error) if error.code() == Code::Precondition => Ok(Err(failed(&what, &error))),
             Err(error) => Err(failed(&what, &error)),

@@ -2,7 +2,6 @@
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use flux_client::Code;
 use flux_session::host::layout::Layout;
 use flux_session::output::line;
 use flux_session::{CliError, Session};
@@ -103,7 +102,7 @@ impl Service<'_> {
 
     /// Drains and stops the unit, also for later boots.
     pub(super) async fn disable(&self, session: &Session<'_>) -> Result<(), CliError> {
-        Box::pin(self.keep_volumes()).await?;
+        Box::pin(self.keep_host_names()).await?;
         let was_active = units::is_active(&self.unit).await;
         units::control(session, "stop", &self.unit).await?;
         if was_active && self.property("ExecMainStatus").await == KILLED {
@@ -153,12 +152,12 @@ impl Service<'_> {
     /// Tells the registry that the service no longer runs as `host`. A refusal is only logged, so that it blocks no clean-up.
     pub(super) async fn end_placement(&self, session: &Session<'_>, host: &str) -> Result<(), CliError> {
         let (Some(token), None) = (self.layout.read(&self.token)?, self.seed()?) else { return Ok(()) };
-        match Box::pin(self.layout.client(session, token.trim())?.remove_placement(self.name, host)).await {
-            Err(error) if error.code() != Code::Unimplemented => session.log(&format!(
+        let client = self.layout.client(session, token.trim())?;
+        if let Err(error) = Box::pin(client.remove_placement(self.name, host)).await {
+            session.log(&format!(
                 "warning: the registry may still expect {0} here: {error}; run `registryctl uninstall {0} --host {host}` on a node",
                 self.name
-            )),
-            _ => {}
+            ));
         }
         Ok(())
     }

@@ -13,7 +13,7 @@ use super::sandbox::{DROP_INS, MEMORY_DROP_IN, SANDBOX_DROP_IN, Sandbox};
 use super::variables::VariableChanges;
 use super::{Service, hints, interruptible};
 use crate::config::service_files::{follows, normalised};
-use crate::servers::running::{self, State};
+use crate::servers::running;
 use crate::servers::start;
 use crate::service::run_flags::RunFlags;
 use crate::system::changes::Changes;
@@ -72,7 +72,7 @@ impl Service<'_> {
             verb => verb,
         };
         let can_reload = match verb {
-            Some(_) => Box::pin(self.can_reload(&files.flags)).await?,
+            Some(_) => Box::pin(self.can_reload(&files.flags)).await,
             None => true,
         };
         let verb = verb.map(|verb| if can_reload { verb } else { "restart" });
@@ -198,17 +198,15 @@ impl Service<'_> {
         }
     }
 
-    /// Returns whether the running supervisor can change to `flags`. It first adopts the volumes that it would delete.
-    async fn can_reload(&self, flags: &RunFlags) -> Result<bool, CliError> {
-        let has_adopted = !self.keep_volumes().await?.is_empty();
-        let is_outdated = self.layout.is_system
-            && matches!(running::look(&self.unit, "registryctl").await, Ok(State::Outdated));
+    /// Returns whether the running supervisor can change to `flags`.
+    async fn can_reload(&self, flags: &RunFlags) -> bool {
+        // Another program than the installed one may give the flags another meaning.
+        let is_replaced = self.supervisor().await.is_some_and(|supervisor| {
+            running::has_installed_file(&supervisor.pid.to_string(), "registryctl").is_ok_and(|has| !has)
+        });
         // A supervisor that waits for its address takes no requests.
         let changes_nat = self.flags().is_some_and(|old| old.nat != flags.has("nat"));
-        // A supervisor of an earlier release would run two copies on the same files.
-        let needs_current = flags.is_newer_than_0_1_3() || flags.check()?.implies_stop_first();
-        let needs_restart = has_adopted || changes_nat || is_outdated && needs_current;
-        Ok(flags.is_replaceable() && !needs_restart)
+        flags.is_replaceable() && !is_replaced && !changes_nat
     }
 
     /// Returns what applies `files` to the running unit, or `None` if it has them.
@@ -227,8 +225,7 @@ impl Service<'_> {
         let restarts = interrupted.as_deref() == Some("restart")
             || new_drop_ins.iter().any(|name| *name != MEMORY_DROP_IN)
             || files.flags.has("follow") != follows(&old_env)
-            || supervisor.is_some_and(|it| files.needs_account() && it.has_dynamic_user())
-            || supervisor.is_some_and(|it| files.flags.needs_current_supervisor() && it.is_outdated());
+            || supervisor.is_some_and(|it| files.needs_account() && it.has_dynamic_user());
         let is_changed = interrupted.is_some()
             || !new_drop_ins.is_empty()
             || normalised(&old_env) != normalised(&files.env)

@@ -1,62 +1,24 @@
 //! What `upgrade`, `reset` and `hosts address` do to each installed service.
 
 use flux_client::{Code, Status};
-use flux_session::host::layout::{self, Layout, failed};
+use flux_session::host::layout::{Layout, failed};
 use flux_session::{CliError, Session};
-use flux_supervisor::{ADDRESS_VARIABLE, is_own, local_host};
 
-use super::hold::Notice;
-use super::{Service, recorded_address, substitutes};
-use crate::config::lines;
-use crate::config::record::Record;
+use super::Service;
+use super::hold::{Notice, has_substitutes};
 use crate::config::service_files::installed;
 use crate::system::changes::Changes;
 use crate::system::units;
 
-/// Gives a host of an earlier release what keeps its services' addresses and volumes through a restart.
-pub(crate) async fn convert(
-    session: &Session<'_>,
-    layout: &Layout,
-    changes: &mut Changes<'_>,
-    record: &Record,
-) -> Result<(), CliError> {
-    record_address(session, layout, changes, record).await?;
+/// Records what the services need to keep their addresses and data under a new supervisor.
+pub(crate) async fn prepare_upgrade(session: &Session<'_>, layout: &Layout) -> Result<(), CliError> {
     for name in installed(layout)? {
         let service = Service::new(layout, &name)?;
-        // A failure is reported when it is the service's turn.
-        if let Some(paths) = Box::pin(service.keep_volumes()).await.ok().filter(|paths| !paths.is_empty()) {
-            session.log(&format!(
-                "{name} now keeps the data in {} when its containers are replaced; that implies --stop-first",
-                paths.join(" and ")
-            ));
-        }
+        Box::pin(service.record_nat(session)).await?;
+        // A failure is reported if the unit must restart.
+        let _ = Box::pin(service.keep_host_names()).await;
     }
     Ok(())
-}
-
-/// Records the address that the services use, which is that of the `record` unless the host has several.
-async fn record_address(
-    session: &Session<'_>,
-    layout: &Layout,
-    changes: &mut Changes<'_>,
-    record: &Record,
-) -> Result<(), CliError> {
-    if recorded_address(layout).is_some() {
-        return Ok(());
-    }
-    if !is_own(record.address) {
-        session.log(&format!(
-            "warning: this host lacks its address {}; bring it back and repeat the command, or run `registryctl hosts address`",
-            record.address
-        ));
-        return Ok(());
-    }
-    let address = local_host(&layout.endpoints()?).await.unwrap_or_else(|| record.address.to_string());
-    let text = layout.read(layout::CLIENT_ENV)?.unwrap_or_default();
-    match lines::with_line(&text, &format!("{ADDRESS_VARIABLE}="), &address, true) {
-        Some(text) => changes.edit(layout::CLIENT_ENV, &text).map(drop),
-        None => Ok(()),
-    }
 }
 
 /// Drains a service and removes its unit, without a call to the registry. Its variables and data stay.
@@ -86,22 +48,17 @@ pub(crate) async fn renumber(
     let failure = |error: flux_client::Error| failed(&format!("cannot move {name}"), &error);
     let host = service.host().await.unwrap_or_default();
     let old: Vec<&String> = old.iter().filter(|address| **address != host).collect();
-    let all = Box::pin(client.list(Some(name))).await.map_err(failure)?.value;
-    let (own, others): (Vec<_>, Vec<_>) =
-        all.into_iter().partition(|it| it.host == host || old.contains(&&it.host));
+    let mut own = Box::pin(client.list(Some(name))).await.map_err(failure)?.value;
+    own.retain(|copy| copy.host == host || old.contains(&&copy.host));
     if layout.is_system {
-        Box::pin(service.keep_volumes()).await?;
+        Box::pin(service.keep_host_names()).await?;
         Box::pin(service.record_nat(session)).await?;
         let as_service = layout.client(session, layout.read(&service.token)?.unwrap_or_default().trim())?;
         let mut notice = None;
         let mut only_copies = &own[..0];
         if let Some(copy) = own.iter().filter(|it| it.status == Status::Up).max_by_key(|it| it.reg_rev) {
             let addresses = Vec::from_iter(old.iter().copied().chain([&host]).cloned());
-            if !Box::pin(substitutes::find(session, &addresses, copy, &others))
-                .await
-                .map_err(failure)?
-                .suffice
-            {
+            if !Box::pin(has_substitutes(session, name, addresses)).await.map_err(failure)? {
                 only_copies = &own;
             }
             notice = Box::pin(Notice::offer(session, &as_service, name, &copy.host)).await;

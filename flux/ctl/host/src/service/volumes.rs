@@ -89,21 +89,17 @@ impl Service<'_> {
         })
     }
 
-    /// Records the host names and the anonymous volumes that an outdated supervisor would lose. Returns those volumes' paths.
-    pub(super) async fn keep_volumes(&self) -> Result<Vec<String>, CliError> {
+    /// Records the host names of the containers, which an outdated supervisor may lose at a stop.
+    pub(super) async fn keep_host_names(&self) -> Result<(), CliError> {
         let Some(run) = self.flags().filter(|run| run.image.is_some() && self.layout.is_system) else {
-            return Ok(Vec::new());
+            return Ok(());
         };
         if matches!(running::look(&self.unit, "registryctl").await, Ok(State::Current | State::Stopped)) {
-            return Ok(Vec::new());
+            return Ok(());
         }
-        let adopt = async { self.containers(&run).await?.adopt().await };
-        Box::pin(adopt).await.map(Vec::from_iter).map_err(|error| CliError::Refused {
-            what: format!(
-                "cannot keep the volumes of {}, which a stop would delete: {}",
-                self.name,
-                error.explain(&[]).1
-            ),
+        let adopt = async { self.containers(&run).await?.adopt_host_names().await };
+        Box::pin(adopt).await.map_err(|error| CliError::Refused {
+            what: format!("cannot record the host names of the containers of {}: {}", self.name, error.explain(&[]).1),
             hint: format!(
                 "check the container engine, and repeat the command; if the service has no data to keep, first run `systemctl stop {}`",
                 self.unit

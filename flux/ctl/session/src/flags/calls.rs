@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use clap::builder::BoolishValueParser;
-use flux_client::{Answer, Client, Code, Error, Settings, SettingsChange};
+use flux_client::{Answer, Client, Error, Settings, SettingsChange};
 use flux_records::calls::{CallSettings, CallsChange, RESPONSE_TIMEOUT_MS_MAX, RetryOn, check_tcp_port};
 use futures_util::future::LocalBoxFuture;
 
@@ -50,20 +50,14 @@ impl CallFlags {
 pub fn store<'a>(
     client: &'a Client,
     service: &'a str,
-    change: SettingsChange,
+    mut change: SettingsChange,
 ) -> LocalBoxFuture<'a, Result<Answer<Settings>, Error>> {
     Box::pin(async move {
         if change.internal == Some(true) && change.calls.add_prefix.is_none() {
             let stored =
                 client.service_settings(service).await?.value.services.remove(service).unwrap_or_default();
             if !stored.internal && stored.calls.add_prefix.is_none() {
-                let mut with_prefix = change.clone();
-                with_prefix.calls.add_prefix = Some(true);
-                match client.set_service_settings(service, with_prefix).await {
-                    // The registry may be too old for the prefix. Any other refusal repeats itself below.
-                    Err(error) if matches!(error.code(), Code::Unimplemented | Code::Precondition) => {}
-                    result => return result,
-                }
+                change.calls.add_prefix = Some(true);
             }
         }
         client.set_service_settings(service, change).await

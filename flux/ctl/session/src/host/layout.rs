@@ -218,20 +218,18 @@ pub fn connect(
 /// Describes a failed call of a client from [`connect`]. The usual hints name flags that such a client ignores.
 pub fn failed(what: &str, error: &flux_client::Error) -> CliError {
     let (what, hint) = (format!("{what}: {error}"), str::to_owned);
-    match (error.kind(), error.code()) {
-        (flux_client::ErrorKind::Unauthenticated, _) => CliError::Refused {
+    match error.code() {
+        flux_client::Code::Unauthenticated => CliError::Refused {
             what,
             hint: hint("if this host was removed, run `registryctl join` with a new invitation"),
         },
-        (_, flux_client::Code::Unavailable | flux_client::Code::Timeout) => CliError::TimedOut {
+        flux_client::Code::Unavailable | flux_client::Code::Timeout => CliError::TimedOut {
             what,
             hint: hint(
                 "check that a majority of the nodes runs and that port 8081 is open, and repeat the command",
             ),
         },
-        (flux_client::ErrorKind::Other, flux_client::Code::InvalidArgument) => {
-            CliError::Usage { what, hint: String::new() }
-        }
+        flux_client::Code::InvalidArgument => CliError::Usage { what, hint: String::new() },
         _ => CliError::Refused { what, hint: String::new() },
     }
 }

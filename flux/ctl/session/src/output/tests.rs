@@ -1,8 +1,8 @@
 use std::sync::Arc;
-use std::time::Duration;
 
 use expect_test::expect;
-use flux_client::{Role, Status};
+use flux_client::Status;
+use proto::registry::v1 as wire;
 
 use super::*;
 
@@ -10,7 +10,9 @@ const TABLE: Output = Output { json: false };
 const JSON: Output = Output { json: true };
 
 fn answer<T>(value: T) -> Answer<T> {
-    Answer { revision: 7, cluster_id: "c1".to_owned(), node_id: 1, age: Duration::ZERO, value }
+    let header =
+        wire::ResponseHeader { revision: 7, cluster_id: "c1".to_owned(), node_id: 1, ..Default::default() };
+    Answer::new(header, value)
 }
 
 fn instances() -> Vec<Instance> {
@@ -34,7 +36,8 @@ fn instances_are_aligned() {
 
 #[test]
 fn services_are_aligned_even_when_empty() {
-    let services = vec![ServiceSummary { name: "pay".into(), instances: 12, up: 3 }];
+    let services =
+        vec![ServiceSummary::from(wire::ServiceSummary { name: "pay".into(), instances: 12, up: 3 })];
     expect![[r#"
         SERVICE  INSTANCES  UP
         pay      12         3
@@ -54,7 +57,7 @@ fn services_are_aligned_even_when_empty() {
 fn watch_prints_one_line_per_change() {
     let instances: Vec<_> = instances().into_iter().map(Arc::new).collect();
     let reset = Update::Reset { revision: 7, instances: instances.clone() };
-    let gone = Event { revision: 8, kind: EventKind::Expire, instance: instances[0].clone() };
+    let gone = Event::new(8, EventKind::Expire, instances[0].clone());
     let events = Update::Events { revision: 8, events: vec![gone] };
     let all = |output: &Output| {
         [
@@ -79,40 +82,36 @@ fn watch_prints_one_line_per_change() {
 
 #[test]
 fn cluster_status_shows_unreachable_nodes() {
-    let member = |id: u64, role| Member {
-        id,
-        name: format!("node-{id}"),
-        peer: format!("http://127.0.0.1:7{id}91"),
-        grpc: format!("http://127.0.0.1:9{id}91"),
-        rest: format!("http://127.0.0.1:8{id}81"),
-        role,
+    let member = |id: u64| {
+        Member::from(wire::Member {
+            id,
+            name: format!("node-{id}"),
+            peer: format!("http://127.0.0.1:7{id}91"),
+            grpc: format!("http://127.0.0.1:9{id}91"),
+            rest: format!("http://127.0.0.1:8{id}81"),
+            role: wire::member::Role::Follower.into(),
+        })
     };
-    let status = NodeStatus {
+    let leader = Some(wire::Member { id: 1, ..Default::default() });
+    let status = NodeStatus::from(wire::StatusResponse {
+        header: Some(wire::ResponseHeader { term: 3, leader, ..Default::default() }),
         name: "node-1".into(),
-        node: None,
         version: "0.1.0".into(),
-        role: Role::Leader,
-        term: 3,
-        leader_id: 1,
+        role: wire::member::Role::Leader.into(),
         applied_index: 120,
         committed_index: 120,
         last_log_index: 121,
-        snapshot_index: 0,
-        purged_index: 0,
         instances: 2,
         watchers: 1,
         ready: true,
-        not_ready_reason: String::new(),
         catalog_hash: "00ff".into(),
-        alarm: String::new(),
-        disk_slow: String::new(),
-    };
+        ..Default::default()
+    });
     let mut troubled = status.clone();
     troubled.alarm = "nodes disagree".into();
     troubled.disk_slow = "130 ms".into();
     let refused = flux_client::Client::connect(["nonsense:x"]).expect_err("not an endpoint");
-    let node =
-        |id, status, from_peers| MemberStatus { member: member(id, Role::Follower), status, from_peers };
+    let node = |id, status, from_peers| MemberStatus { member: member(id), status, from_peers };
     let members = [
         node(1, Ok((status.clone(), 7)), FromPeers::Unknown),
         node(2, Err(refused.clone()), FromPeers::Down),

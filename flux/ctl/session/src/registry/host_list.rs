@@ -15,7 +15,7 @@ pub fn fetch_brief<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Result<Ve
     })
 }
 
-/// Returns the state of each host, or none if the registry is too old or cannot be asked.
+/// Returns the state of each host, or none if the registry cannot be asked.
 pub fn states<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Vec<wire::HostStatus>> {
     Box::pin(async move {
         let mut request = wire::ListHostsRequest::default();

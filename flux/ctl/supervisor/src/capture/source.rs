@@ -15,7 +15,7 @@ use super::{Capture, WITHHELD};
 const HOLD_MS: u32 = 5_000;
 /// The pause before each call, unless the last one was held. It limits the work that readers can cause.
 const CALL_GAP: Duration = Duration::from_millis(10);
-/// The pause after a refusal, such as that of an older registry.
+/// The pause after a refusal.
 const REFUSAL_GAP: Duration = Duration::from_secs(5);
 
 pub(super) async fn serve(session: &Session<'_>, capture: &Capture, service: &str, host: &str) -> Infallible {

@@ -161,6 +161,7 @@ async fn acquire(session: &Session<'_>, flags: &Lock) -> Result<LockGuard, CliEr
             what: format!("the lock {name:?} is unavailable: {why}"),
             hint: String::new(),
         }),
+        Ok(_) => Err(CliError::Other(format!("the lock {name:?} was not acquired"))),
         Err(error) if error.code() == Code::LeaseLost => {
             Err(lost(flags, "before the command started", &error))
         }

@@ -53,7 +53,7 @@ pub(crate) async fn reload(session: &Session<'_>, what: &Reload) -> Result<(), C
             Err(CliError::TimedOut { what, hint: String::new() })
         }
         Ok(outcome) => outcome.map(|text| session.log(&text)).map_err(CliError::Other),
-        // After an upgrade of the package, the unit still runs the previous version.
+        // Its sandbox may forbid the socket.
         Err(error) if error.kind() == ErrorKind::ConnectionRefused && is_run(pid) => {
             if what.supervisor {
                 return Err(CliError::Other(format!("process {pid} takes no requests; restart it")));

@@ -1,6 +1,5 @@
 //! A service's containers and volumes, for the commands that work beside its supervisor.
 
-use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::rc::Rc;
 
@@ -20,7 +19,6 @@ use crate::process::family::Family;
 use crate::settings::flags::Run;
 use crate::settings::launch::Launch;
 use crate::settings::words::Words;
-use crate::state::files;
 
 /// Access to a service's containers and volumes from outside its supervisor.
 pub struct Containers(Engine);
@@ -34,14 +32,12 @@ impl Containers {
         Ok(Containers(Engine::new(&Rc::new(family), &Rc::new(launch))))
     }
 
-    /// Records the host names and the anonymous volumes that a supervisor of an earlier release would lose with its
-    /// containers. Returns the paths of those volumes.
-    pub fn adopt(&self) -> LocalBoxFuture<'_, Result<BTreeSet<String>, CliError>> {
+    /// Records the host names of the containers. A supervisor of 0.1.6 lets the engine choose them, and would lose them at a stop.
+    pub fn adopt_host_names(&self) -> LocalBoxFuture<'_, Result<(), CliError>> {
         Box::pin(async move {
             let names = self.0.containers().await?;
             let containers = Vec::from_iter(names.split_whitespace().map(|name| (name, None)));
-            let paths = Box::pin(volumes::adopt(&self.0, &containers)).await?;
-            Box::pin(host_names::adopt(&self.0, &containers)).await.map(|()| paths)
+            Box::pin(host_names::adopt(&self.0, &containers)).await
         })
     }
 
@@ -128,15 +124,6 @@ impl Containers {
     pub fn can_keep_data(&self) -> LocalBoxFuture<'_, Result<bool, CliError>> {
         let can_write = |container: &Inspected| container.mounts.iter().any(|mount| mount.is_writable);
         Box::pin(async move { Ok(self.inspect().await?.iter().all(can_write)) })
-    }
-
-    /// Returns a port of the service that is published on all of the host's addresses.
-    pub fn open_port(&self) -> LocalBoxFuture<'_, Result<Option<u16>, CliError>> {
-        Box::pin(async move {
-            let all = self.inspect().await?;
-            let mut ports = files::last_ports(&self.0.launch).into_iter().flatten();
-            Ok(ports.find(|port| all.iter().any(|it| it.is_open_at(*port))))
-        })
     }
 
     async fn inspect(&self) -> Result<Vec<Inspected>, CliError> {

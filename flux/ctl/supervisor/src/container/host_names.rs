@@ -39,7 +39,7 @@ pub(super) fn for_slot(engine: &Engine, words: &Words, slot: u32) -> Result<Opti
 }
 
 /// Stores the names of those `containers` that have data, and that the engine or the user has named. Each container comes with
-/// its slot, if that is known. Call it after [`volumes::adopt`].
+/// its slot, if that is known.
 pub(super) async fn adopt(engine: &Engine, containers: &[(&str, Option<u32>)]) -> Result<(), CliError> {
     let words = Words::of(&engine.launch.flags, "")?;
     let mut found = Inspected::all(engine, &Vec::from_iter(containers.iter().map(|(name, _)| *name))).await?;

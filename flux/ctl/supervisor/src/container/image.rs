@@ -1,7 +1,7 @@
 //! The image of a release: when it is pulled, which id its name stands for, and when it is removed.
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -145,7 +145,7 @@ impl Image {
             digest: self.digest.clone(),
             has_unlimited_log: self.has_unlimited_log,
             is_podman: self.is_podman,
-            volume_targets: Some(self.volume_targets.clone()),
+            volume_targets: self.volume_targets.clone(),
         }
     }
 
@@ -154,13 +154,7 @@ impl Image {
         self.entry.id.clone_from(&saved.id);
         self.digest.clone_from(&saved.digest);
         (self.has_unlimited_log, self.is_podman) = (saved.has_unlimited_log, saved.is_podman);
-        self.volume_targets = match &saved.volume_targets {
-            Some(targets) => targets.clone(),
-            None => {
-                let adopted = volumes::read(&self.engine.launch)?.into_iter().map(|it| it.target);
-                adopted.collect::<BTreeSet<_>>().into_iter().collect()
-            }
-        };
+        self.volume_targets.clone_from(&saved.volume_targets);
         Ok(self)
     }
 

@@ -12,8 +12,6 @@ use super::engine::{CALL_TIMEOUT, Engine};
 pub(super) struct Inspected {
     pub id: String,
     name: String,
-    /// The image's id.
-    pub image: String,
     /// An RFC 3339 time.
     pub created: String,
     pub mounts: Vec<Mounted>,
@@ -37,14 +35,6 @@ pub(super) struct Mounted {
 #[serde(default, rename_all = "PascalCase")]
 pub(super) struct HostConfig {
     pub auto_remove: bool,
-    port_bindings: Option<BTreeMap<String, Option<Vec<Binding>>>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "PascalCase")]
-struct Binding {
-    host_ip: String,
-    host_port: String,
 }
 
 #[derive(Default, Deserialize)]
@@ -101,28 +91,5 @@ impl Inspected {
 
     pub fn label(&self, key: &str) -> Option<&str> {
         self.config.labels.as_ref()?.get(key).map(String::as_str)
-    }
-
-    /// Returns whether the container serves at `port` of the host.
-    pub fn has_port(&self, port: u16) -> bool {
-        self.bindings().any(|it| it.host_port == port.to_string())
-            || self.config.env.iter().flatten().any(|it| *it == format!("PORT={port}"))
-    }
-
-    /// Returns whether `port` is published on all of the host's addresses.
-    pub fn is_open_at(&self, port: u16) -> bool {
-        self.bindings()
-            .any(|it| it.host_port == port.to_string() && ["", "0.0.0.0"].contains(&it.host_ip.as_str()))
-    }
-
-    fn bindings(&self) -> impl Iterator<Item = &Binding> {
-        self.host_config.port_bindings.iter().flat_map(BTreeMap::values).flatten().flatten()
-    }
-}
-
-impl Mounted {
-    /// The engines give an anonymous volume a random name of 64 hexadecimal digits.
-    pub fn is_anonymous(&self) -> bool {
-        self.name.len() == 64 && self.name.bytes().all(|byte| byte.is_ascii_hexdigit())
     }
 }

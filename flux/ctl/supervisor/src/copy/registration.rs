@@ -1,6 +1,5 @@
 //! The record of one copy in the registry: its registration and its ready barrier.
 
-mod level_9;
 mod retirement;
 
 use std::cell::{Cell, RefCell};
@@ -8,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use flux_client::internal::{own_status, within};
-use flux_client::{BarrierReport, Code, Error, ErrorKind, Instance, Registration, RegistrationState, Status};
+use flux_client::{Code, Error, Instance, Registration, RegistrationState, Status};
 use flux_records::CHECKING_KEY;
 use flux_records::slot::SLOT_KEY;
 use flux_session::output::caveats;
@@ -40,7 +39,6 @@ pub(crate) struct CopyRegistration<'a, 's> {
     session: &'a Session<'s>,
     launch: Rc<Launch>,
     slot: Rc<Slot>,
-    release: u64,
     /// The first revision at which a balancer can have learned its address. It is 0 if an earlier process had that address.
     known_since: u64,
     /// The status and the weight that it has last taken over from an operator's order.
@@ -70,7 +68,6 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         launch: Rc<Launch>,
         instance: Instance,
         slot: Rc<Slot>,
-        release: u64,
     ) -> CopyRegistration<'a, 's> {
         let inherited = (instance.status, instance.weight);
         let known_since = if slot.had_port(instance.port) { 0 } else { u64::MAX };
@@ -81,7 +78,6 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             session,
             launch,
             slot,
-            release,
             known_since,
             inherited,
             relation: Relation::None,
@@ -93,8 +89,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     /// Continues the registration that the instance's `reg_rev` names. It writes nothing.
     pub fn adopt(&mut self) {
         self.known_since = 0;
-        self.inherited = self.slot.inference.inherited(&self.instance);
-        let record = self.instance.clone().status(self.inherited.0).weight(self.inherited.1);
+        let record = self.slot.with_saved_order(&self.instance);
         self.instance.metadata.remove(SLOT_KEY);
         self.own(self.session.client.resume_registration(record));
     }
@@ -110,7 +105,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         self.registration().map(Registration::reg_rev)
     }
 
-    /// Returns the label of the copy's slot, if the registry keeps its orders.
+    /// Returns the label under which the registry keeps the copy's orders.
     fn stored_slot(&self) -> Option<String> {
         self.registration()?.instance().metadata.get(SLOT_KEY).cloned()
     }
@@ -119,7 +114,6 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         self.known_since = self.known_since.min(registration.reg_rev());
         self.relation = Relation::Own(registration);
         self.slot.note_registered();
-        self.update_inference();
     }
 
     /// Returns whether a balancer that has been absent since `revision` may know the copy.
@@ -142,15 +136,6 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             if self.launch.flags.internal {
                 Box::pin(self.become_internal()).await?;
             }
-            while let Err(error) =
-                Box::pin(self.slot.inference.recall(&self.session.client, &self.instance)).await
-            {
-                if !error.is_retryable() {
-                    return Err(CliError::call(format!("cannot register {:?}", self.instance.id), error));
-                }
-                self.progress(&format!("not registered yet, retrying: {error}"));
-                sleep(QUIET_TIME).await;
-            }
             self.begin_registration();
         }
         while let Some(task) = &mut self.pending {
@@ -168,9 +153,8 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             let registration = result.map_err(failed)?;
             let record = registration.instance();
             self.own(registration);
-            if self.stored_slot().is_some() {
-                self.note_inherited(own_status(&record), record.weight);
-            }
+            self.slot.forget_saved_order();
+            self.note_inherited(own_status(&record), record.weight);
             self.log("healthy and registered");
         }
         Ok(())
@@ -232,23 +216,15 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     }
 
     /// Ends a retirement. The new registration replaces the record, and fences off the calls about the old one.
-    pub async fn resume(&mut self) {
+    pub fn resume(&mut self) {
         self.log("serving again");
-        self.slot.inference.refresh(&self.session.client).await;
         self.begin_registration();
     }
 
     fn begin_registration(&mut self) {
         let client = self.launch.flags.instance.reason.apply(&self.session.client);
         let instance = self.slot.registration(&self.instance);
-        let (renewed, weight) = self.inherit_inferred();
-        let task = tokio::spawn(async move {
-            let registration = client.register(instance).await?;
-            if !registration.instance().metadata.contains_key(SLOT_KEY) {
-                registration.adopt(renewed, weight).await;
-            }
-            Ok(registration)
-        });
+        let task = tokio::spawn(async move { client.register(instance).await });
         self.pending = Some(AbortOnDropHandle::new(task));
         if self.registration().is_some() {
             self.relation = Relation::Lapsed;
@@ -308,9 +284,8 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         let report = match result {
             Ok(report) if report.is_confirmed() => report,
             Ok(report) => return Err(report.to_string()),
-            Err(error) if error.code() == Code::Unimplemented => BarrierReport::unsupported(),
             Err(error) => {
-                if error.kind() != ErrorKind::Other {
+                if error.is_access_error() {
                     sleep(ACCESS_PAUSE).await;
                 }
                 return Err(error.to_string());
@@ -327,7 +302,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     }
 
     /// Keeps the record for a handover, and logs lost leases.
-    pub async fn keep(&mut self) -> std::convert::Infallible {
+    pub async fn keep(&self) -> std::convert::Infallible {
         let mut last = None;
         while let Some(registration) = self.registration() {
             let mut record = wire::Instance { reg_rev: registration.reg_rev(), ..(&self.instance).into() };
@@ -344,14 +319,11 @@ impl<'a, 's> CopyRegistration<'a, 's> {
                         self.log("registered");
                         Box::pin(crate::settings::routes::warn_if_lost(self.session, &self.launch)).await;
                     }
-                    RegistrationState::Draining | RegistrationState::Stopped => {}
+                    _ => {}
                 }
             }
-            tokio::select! {
-                biased;
-                Ok(()) = states.changed() => self.update_inference(),
-                () = self.slot.inference.tick(), if self.stored_slot().is_none() => Box::pin(self.infer_orders()).await,
-                else => break,
+            if states.changed().await.is_err() {
+                break;
             }
         }
         std::future::pending().await

@@ -180,7 +180,7 @@ impl<'a, 's> Replica<'a, 's> {
                     biased;
                     status = running.wait() => Err(status),
                     () = resumed, if failure.is_none() => {
-                        Box::pin(entry.resume()).await;
+                        entry.resume();
                         continue;
                     }
                     cut = Box::pin(kept::drain(entry, &self.context, drain, &released)) => Ok(cut),

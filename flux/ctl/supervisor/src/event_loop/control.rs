@@ -31,7 +31,7 @@ use crate::system::sys;
 /// Asks the supervisor to replace itself. A release without handovers refuses it as an invalid order.
 const HANDOVER: &str = "handover";
 
-/// Asks the supervisor not to refuse its next reload because of lost balancers. An older one refuses none.
+/// Asks the supervisor not to refuse its next reload because of lost balancers.
 const IGNORE_LOST: &str = "ignore-lost-balancers";
 
 /// The largest message. JSON needs up to four bytes for each byte of an environment.

@@ -13,7 +13,6 @@ use std::os::unix::ffi::OsStringExt;
 use std::rc::Rc;
 use std::time::Duration;
 
-use flux_client::{Code, ErrorKind};
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
 use nix::sys::memfd::{MFdFlags, memfd_create};
@@ -39,8 +38,6 @@ const VARIABLE: &str = "FLUX_HANDOVER";
 pub enum Refusal {
     /// Waiting can end it. The text continues `Refusal::BUSY`.
     Busy(String),
-    /// The supervisor is of a release without handovers.
-    Unsupported,
     /// The new program cannot continue with the service, for this reason.
     Rejected(String),
 }
@@ -51,7 +48,6 @@ impl Refusal {
     pub(crate) fn parse(text: String) -> Refusal {
         match text.strip_prefix(Refusal::BUSY) {
             Some(rest) => Refusal::Busy(rest.to_owned()),
-            None if text.starts_with("invalid request") => Refusal::Unsupported,
             None => Refusal::Rejected(text),
         }
     }
@@ -61,9 +57,6 @@ impl fmt::Display for Refusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Refusal::Busy(rest) => write!(f, "{}{rest}", Refusal::BUSY),
-            Refusal::Unsupported => {
-                f.write_str("the supervisor is of a release without handovers, so it needs a restart")
-            }
             Refusal::Rejected(why) => f.write_str(why),
         }
     }
@@ -100,7 +93,6 @@ async fn try_new_program(family: &Family, inheritance: &Inheritance) -> Result<(
     let mut line: Vec<OsString> = std::env::args_os().collect();
     let at =
         line.iter().skip(1).position(|word| word == "run").ok_or("the process is not `registryctl run`")?;
-    // A release without handovers rejects the flag.
     line.insert(at + 1, "--check-handover".into());
     let (program, mut command) = (line[0].display(), Command::new(&line[0]));
     command.args(&line[1..]);
@@ -123,25 +115,20 @@ pub fn check<'a>(session: &'a mut Session<'_>, flags: &'a Run) -> LocalBoxFuture
         Launch::restore(&inheritance.launch, flags)?;
         for saved in &inheritance.releases {
             let release = Release::restore(&family, saved, flags, &inheritance.follower)?;
-            let Some(image) = release.image.as_ref().filter(|_| saved.is_wanted) else { continue };
+            let Some(image) = release.image.as_ref().filter(|image| saved.is_wanted && image.owns_data())
+            else {
+                continue;
+            };
             let copies = saved.copies.iter();
             let containers = Vec::from_iter(
                 copies.filter_map(|copy| Some((copy.container.as_ref()?.name.as_str(), Some(copy.slot)))),
             );
-            let is_anonymous = saved.image.as_ref().is_some_and(|it| it.volume_targets.is_none());
-            if is_anonymous {
-                container::adopt_volumes(image, &containers).await?;
-            }
-            if is_anonymous || image.owns_data() {
-                container::adopt_host_names(image, &containers).await?;
-            }
+            container::adopt_host_names(image, &containers).await?;
         }
         // The old program may know nodes that have replaced all those of the command line.
         let end = Instant::now() + REGISTRY_WAIT;
         while let Err(error) = Box::pin(session.client.service_settings(&flags.instance.service)).await {
-            if error.code() == Code::Unimplemented {
-                break;
-            } else if Instant::now() >= end || error.kind() != ErrorKind::Other {
+            if Instant::now() >= end || error.is_access_error() {
                 return Err(CliError::call("cannot reach the registry", error));
             }
             sleep(SETTLE_TIME).await;

@@ -111,7 +111,6 @@ impl Supervisor<'_, '_> {
             let profile = self.plan.profile();
             let version = if profile.fixed { &profile.version } else { &saved.version }.clone();
             let starts = self.plan.adopt(&version, saved.is_wanted, &slots, Instant::now());
-            self.slots.iter().for_each(|slot| slot.inference.set_wanted(self.plan.wanted()));
             for (start, copy) in starts.into_iter().zip(&saved.copies) {
                 self.plan.set_image(start.release, release.pinned_image());
                 self.releases.entry(start.release).or_default().release = Some(release.clone());

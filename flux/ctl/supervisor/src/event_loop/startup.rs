@@ -1,7 +1,7 @@
 //! What the supervisor must know before its first copy: the host's name and the version.
 
 use flux_client::internal::within;
-use flux_client::{Assignment, Code, Error, ErrorKind, Follower};
+use flux_client::{Assignment, Code, Error, Follower};
 use flux_session::{CliError, Session};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -70,12 +70,6 @@ pub(crate) async fn first_version(
         };
         let version = choices.into_iter().find(|version| !version.is_empty()).unwrap_or_default().to_owned();
         match (&answer, refusal(follower)) {
-            (Some(assignment), _) if needs_orders && assignment.orders.is_none() => {
-                return Err(CliError::Refused {
-                    what: "--before-deploy needs a registry at feature level 5".to_owned(),
-                    hint: "upgrade the registry's nodes".to_owned(),
-                });
-            }
             (Some(_), _) => {}
             (None, _) if !needs_orders && !flags.follow => {}
             (None, _) if !needs_orders && !version.is_empty() => {
@@ -101,6 +95,5 @@ pub(crate) async fn first_version(
 
 /// Returns the registry's last error, if waiting will not end it.
 pub(crate) fn refusal(follower: &Follower) -> Option<Error> {
-    let is_final = |error: &Error| matches!(error.code(), Code::Unimplemented | Code::InvalidArgument);
-    follower.error().filter(|error| is_final(error) || error.kind() != ErrorKind::Other)
+    follower.error().filter(|error| error.code() == Code::InvalidArgument || error.is_access_error())
 }

@@ -101,12 +101,6 @@ pub(crate) fn last_version(launch: &Launch) -> io::Result<String> {
     check_version(&version).map(|()| version).map_err(io::Error::other)
 }
 
-/// Returns the port that each slot last had.
-pub(crate) fn last_ports(launch: &Launch) -> Vec<Option<u16>> {
-    let slots = read(launch, "slots").ok().and_then(|text| serde_json::from_str::<Vec<Saved>>(&text).ok());
-    slots.into_iter().flatten().map(|slot| slot.port).collect()
-}
-
 /// Returns the TCP port that each service of `--uses` last had.
 pub(crate) fn last_used_ports(launch: &Launch) -> BTreeMap<String, u16> {
     read(launch, "uses").ok().and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()

@@ -74,9 +74,7 @@ pub(crate) struct Image {
     pub has_unlimited_log: bool,
     #[serde(default)]
     pub is_podman: bool,
-    /// `None` from a supervisor that leaves its containers' volumes anonymous.
-    #[serde(default)]
-    pub volume_targets: Option<Vec<String>>,
+    pub volume_targets: Vec<String>,
 }
 
 #[derive(Serialize, Deserialize)]

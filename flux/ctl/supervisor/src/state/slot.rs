@@ -1,19 +1,15 @@
 //! What a copy passes on to the one that replaces it: its port, and the label under which the registry keeps an operator's
 //! orders.
 
-pub(crate) mod level_9;
-
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use flux_client::Instance;
-use flux_records::slot::{CLAIM_KEY, METADATA_KEYS_MAX, SlotLabel};
+use flux_client::{Instance, Status};
+use flux_records::drain::{MAINTENANCE_KEY, MaintenanceOwner};
+use flux_records::slot::{CLAIM_KEY, SlotLabel};
 use serde::{Deserialize, Serialize};
 
-use self::level_9::{Inference, InferredOrder};
-
-/// The metadata keys that a registration may need besides the copy's own: the claim, and three marks.
-const RESERVED_KEYS: usize = 4;
+use super::migrate::SavedOrder;
 
 /// The part of a slot that outlasts the supervisor.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,13 +25,12 @@ pub(crate) struct Saved {
     supervisor: Option<u32>,
     run: Option<u32>,
     #[serde(flatten)]
-    inferred: InferredOrder,
+    order: SavedOrder,
 }
 
 pub(crate) struct Slot {
     number: u32,
     saved: RefCell<Saved>,
-    pub inference: Inference,
 }
 
 impl Slot {
@@ -45,16 +40,14 @@ impl Slot {
         let supervisor = saved.first().and_then(|first| first.supervisor).or_else(draw);
         let run = saved.first().and_then(|first| first.run).or_else(draw);
         let slot = |number: u32| {
-            let mut saved =
-                Saved { supervisor, run, ..saved.get(number as usize).cloned().unwrap_or_default() };
-            let inference = Inference::new(std::mem::take(&mut saved.inferred));
-            Rc::new(Slot { number, saved: RefCell::new(saved), inference })
+            let saved = Saved { supervisor, run, ..saved.get(number as usize).cloned().unwrap_or_default() };
+            Rc::new(Slot { number, saved: RefCell::new(saved) })
         };
         (0..count).map(slot).collect()
     }
 
     pub fn save(&self) -> Saved {
-        Saved { inferred: self.inference.save(), ..self.saved.borrow().clone() }
+        self.saved.borrow().clone()
     }
 
     /// Returns the last port, if it had this version. Balancers without a registry still send that version's requests there.
@@ -83,12 +76,28 @@ impl Slot {
         self.saved.borrow().was_registered
     }
 
+    /// Returns `given` with the order that an earlier release has saved, if there is one.
+    pub fn with_saved_order(&self, given: &Instance) -> Instance {
+        let mut instance = given.clone();
+        self.saved.borrow().order.apply(&mut instance);
+        instance
+    }
+
+    /// Call it once the registry has accepted a [`Slot::registration`].
+    pub fn forget_saved_order(&self) {
+        self.saved.borrow_mut().order = SavedOrder::default();
+    }
+
     /// Returns the registration of a copy whose flags describe `given`.
     pub fn registration(&self, given: &Instance) -> Instance {
-        let mut instance = self.inference.registration(given);
-        if let Saved { supervisor: Some(supervisor), run: Some(run), .. } = *self.saved.borrow()
-            && given.metadata.len() + RESERVED_KEYS <= METADATA_KEYS_MAX
-        {
+        let mut instance = self.with_saved_order(given);
+        if given.status == Status::Maintenance {
+            // Without this key, the registry takes the maintenance on a drained host for that of the drain.
+            instance
+                .metadata
+                .insert(MAINTENANCE_KEY.to_owned(), MaintenanceOwner::Operator.label().to_owned());
+        }
+        if let Saved { supervisor: Some(supervisor), run: Some(run), .. } = *self.saved.borrow() {
             let label = SlotLabel {
                 supervisor,
                 slot: self.number,
@@ -108,6 +117,6 @@ impl Slot {
         saved.run = None;
         saved.supervisor.take_if(|_| !is_installed);
         saved.was_registered = false;
-        self.inference.close(is_installed);
+        saved.order.close(is_installed);
     }
 }

@@ -48,7 +48,7 @@ pub fn write_clean(rules: &Rules, route: &mut Json) {
     }
     let shares = route.get_mut("split").and_then(Json::as_array_mut).into_iter().flatten();
     shares.filter_map(|share| share.get_mut("weight")).for_each(give_type);
-    // Older balancers refuse the line feed at the end of a YAML block.
+    // The line feed at the end of a YAML block is no part of a header's value.
     for key in ["/requestHeaders/set", "/requestHeaders/add", "/responseHeaders/set", "/responseHeaders/add"]
     {
         for (_, value) in route.pointer_mut(key).and_then(Json::as_object_mut).into_iter().flatten() {

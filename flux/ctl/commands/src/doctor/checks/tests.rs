@@ -12,19 +12,28 @@ fn in_days(days: u64) -> u64 {
 /// Returns three secured nodes and a balancer, with nothing to report.
 fn healthy() -> Observations {
     let node = |id: u64| {
-        let (url, role) =
-            (format!("https://10.0.0.{id}:1"), if id == 1 { Role::Leader } else { Role::Follower });
-        let member =
-            Member { id, name: id.to_string(), peer: url.clone(), grpc: url.clone(), rest: url, role };
-        let status = wire::StatusResponse { version: "1.0".into(), ready: true, ..Default::default() };
+        let url = format!("https://10.0.0.{id}:1");
+        let role = if id == 1 { wire::member::Role::Leader } else { wire::member::Role::Follower }.into();
+        let member = Member::from(wire::Member {
+            id,
+            name: id.to_string(),
+            peer: url.clone(),
+            grpc: url.clone(),
+            rest: url,
+            role,
+        });
+        let leader = Some(wire::Member { id: 1, ..Default::default() });
+        let status = wire::StatusResponse {
+            header: Some(wire::ResponseHeader { leader, ..Default::default() }),
+            version: "1.0".into(),
+            ready: true,
+            committed_index: 50_000,
+            applied_index: 50_000,
+            ..Default::default()
+        };
         let metrics = [("registry_disk_free_bytes", 5e9), (CERTIFICATE, (in_days(90) / 1_000) as f64)];
         let facts = NodeFacts {
-            status: NodeStatus {
-                leader_id: 1,
-                committed_index: 50_000,
-                applied_index: 50_000,
-                ..status.into()
-            },
+            status: status.into(),
             cluster_id: "c".into(),
             unreachable: None,
             age: Duration::ZERO,
@@ -172,8 +181,8 @@ fn no_node_is_to_be_replaced_unless_it_is_down_and_the_others_have_every_write()
         (
             |c| {
                 stop(c, 2);
-                let status =
-                    NodeStatus { alarm: "the registry was rolled back".into(), ..second(c).status.clone() };
+                let mut status = second(c).status.clone();
+                status.alarm = "the registry was rolled back".into();
                 c.nodes[1].1 =
                     Ok(NodeFacts::relayed(status, "c".into(), Error::new(Code::Unavailable, "refused")));
             },

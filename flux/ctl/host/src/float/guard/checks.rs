@@ -24,7 +24,7 @@ const RESPONSE_BYTES_MAX: u64 = 4_096;
 /// A balancer's response to a check.
 pub(in crate::float) struct Response {
     is_ready: bool,
-    /// `None` from a balancer of release 0.1.4.
+    /// `None` if the response has no report of a guard.
     pub reply: Option<GuardReply>,
 }
 

@@ -78,14 +78,13 @@ pub(crate) struct Drain {
 }
 
 impl CopyRegistration<'_, '_> {
-    /// Waits briefly for a registration in progress, and then gives it up. Leaves the slot.
+    /// Waits briefly for a registration in progress, and then gives it up.
     async fn settle(&mut self) {
         if self.pending.is_some()
             && timeout(lengthen(&self.session.client, REGISTRATION_WAIT), self.register()).await.is_err()
         {
             self.pending = None;
         }
-        self.slot.inference.leave(&self.session.client, &self.instance.id).await;
     }
 
     pub async fn drain(

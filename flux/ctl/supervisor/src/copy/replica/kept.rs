@@ -28,15 +28,6 @@ pub(super) async fn drain(
     drain: Drain,
     released: &CancellationToken,
 ) -> Option<Cut> {
-    entry.repeat_if_undone(async |entry| drain_and_keep(entry, context, drain, released).await).await
-}
-
-async fn drain_and_keep(
-    entry: &mut CopyRegistration<'_, '_>,
-    context: &Context<'_, '_>,
-    drain: Drain,
-    released: &CancellationToken,
-) -> Option<Cut> {
     let end = Instant::now() + KEEP_MAX;
     let mut wait = Wait {
         context,
@@ -113,7 +104,6 @@ impl Wait<'_, '_, '_> {
             let (kept, is_up) = match self.users(&self.context.session.client, entry).await {
                 Ok(Users::None) => return has_waited,
                 Ok(Users::Returned) => return true,
-                Err(error) if error.code() == Code::Unimplemented => return false,
                 Ok(Users::Some(kept)) => (kept, false),
                 Ok(Users::All) => (UNKNOWN.to_owned(), true),
                 Err(_) => (self.kept.clone().unwrap_or_else(|| UNKNOWN.to_owned()), false),
@@ -137,7 +127,6 @@ impl Wait<'_, '_, '_> {
     async fn users(&mut self, client: &Client, entry: &CopyRegistration<'_, '_>) -> Result<Users, Error> {
         let PassedOver { lost, stopped } = &self.passed_over;
         let mut absent = match Box::pin(call(client, ListAbsentBalancersRequest::default())).await {
-            Err(error) if error.code() == Code::Unimplemented => Vec::new(),
             // The drain holds, and a fault of the registry must not keep every copy.
             Err(_) if self.is_confirmed && self.kept.is_none() && stopped.is_empty() => Vec::new(),
             answer => answer?.value.balancers,

@@ -67,12 +67,12 @@ impl<'a, 's> Server<'a, 's> {
         instance: Instance,
         claim: Reservation,
     ) -> Result<Server<'a, 's>, CliError> {
-        let Replica { context, release, start, slot, .. } = replica;
+        let Replica { context, release, slot, .. } = replica;
         let (session, launch) = (context.session, &release.launch);
         let routes = launch.flags.routes.parse(&instance.service).unwrap_or_default();
         let check =
             Rc::new(Check::new(&session.client, &instance, routes, |host| context.machine.prober(host))?);
-        let entry = CopyRegistration::new(session, launch.clone(), instance, slot.clone(), start.release);
+        let entry = CopyRegistration::new(session, launch.clone(), instance, slot.clone());
         Ok(Server { entry, check, was_healthy: false, is_adopted: false, _claim: claim })
     }
 
@@ -132,7 +132,7 @@ impl<'a, 's> Server<'a, 's> {
         if check.run(Instant::now()).await.is_ok() {
             check.finish();
         }
-        self.entry.confirm_adoption().await
+        self.entry.reg_rev().is_some()
     }
 
     /// Waits until the program's own listener passes the health check.
@@ -230,7 +230,6 @@ impl<'a, 's> Server<'a, 's> {
                 Event::Waiting(reason)
             });
             sleep(RETRY_PAUSE).await;
-            Box::pin(entry.infer_orders()).await;
         }
         Ok(())
     }

@@ -1,8 +1,8 @@
 //! The two sockets of a supervisor, and who may use them.
 //!
 //! A request can replace the whole command line, and the supervisor of a container is root. The socket for requests is
-//! therefore a file in a directory that only the supervisor's user can open. Clients up to 0.1.3 know only an abstract
-//! name, which every container on the host's network can reach, so that socket checks the peer's namespaces.
+//! therefore a file in a directory that only the supervisor's user can open. A supervisor without such a directory
+//! has only an abstract name. Every container on the host's network can reach that, so its socket checks the peer's namespaces.
 
 use std::fs::{self, DirBuilder, File};
 use std::io;

@@ -1,8 +1,7 @@
-//! The fake registry's `Tables` service.
+//! The fake registry's calls for tables.
 
 use proto::registry::v1 as wire;
-use tonic::{Request, Status};
-use wire::deploys_server::Deploys;
+use tonic::Status;
 use wire::table_problem::Kind;
 
 use super::node::{Answer, Node, refused};
@@ -10,13 +9,12 @@ use super::tables::{State, Tables};
 
 fn tables(node: &Node) -> Result<&Tables, Status> {
     node.enter()?;
-    Some(node.catalog.tables()).filter(|it| it.0.borrow().is_enabled).ok_or_else(|| Status::unimplemented(""))
+    Ok(node.catalog.tables())
 }
 
-#[tonic::async_trait]
-impl wire::tables_server::Tables for Node {
-    async fn read_rows(&self, request: Request<wire::ReadRowsRequest>) -> Answer<wire::ReadRowsResponse> {
-        let (tables, request) = (tables(self)?, request.into_inner());
+impl Node {
+    pub(super) async fn read_rows(self, request: wire::ReadRowsRequest) -> Answer<wire::ReadRowsResponse> {
+        let tables = tables(&self)?;
         if tables.0.borrow().is_unavailable {
             return Err(Status::unavailable("the cluster has no leader"));
         }
@@ -39,12 +37,12 @@ impl wire::tables_server::Tables for Node {
         Ok(response.into())
     }
 
-    async fn write_rows(&self, request: Request<wire::WriteRowsRequest>) -> Answer<wire::WriteRowsResponse> {
-        let wire::WriteRowsRequest { table, writes, .. } = request.into_inner();
+    pub(super) async fn write_rows(self, request: wire::WriteRowsRequest) -> Answer<wire::WriteRowsResponse> {
+        let wire::WriteRowsRequest { table, writes, .. } = request;
         let mod_rev = |state: &State, key: &str| state.row(&table, key).map_or(0, |row| row.mod_rev);
         let mut response = wire::WriteRowsResponse::default();
         response.header = self.header();
-        tables(self)?.change(|state| {
+        tables(&self)?.change(|state| {
             if writes.iter().any(|write| write.expected.is_some_and(|rev| rev != mod_rev(state, &write.key)))
             {
                 return Err(refused(tonic::Code::Aborted, "PRECONDITION", "precondition failed"));
@@ -61,13 +59,12 @@ impl wire::tables_server::Tables for Node {
     }
 
     /// Waits for the revision, and ignores problems.
-    async fn wait_table(&self, request: Request<wire::WaitTableRequest>) -> Answer<wire::WaitTableResponse> {
+    pub(super) async fn wait_table(self, request: wire::WaitTableRequest) -> Answer<wire::WaitTableResponse> {
         use wire::barrier_response::Outcome;
-        let request = request.into_inner();
         let is_served = |state: &State| {
             state.report.revisions.get(&request.table).is_none_or(|served| *served >= request.table_revision)
         };
-        let holds = tables(self)?.wait(request.deadline_ms(), is_served).await;
+        let holds = tables(&self)?.wait(request.deadline_ms(), is_served).await;
         let outcome = if holds { Outcome::Confirmed } else { Outcome::TimedOut }.into();
         let mut response = wire::WaitTableResponse::default();
         response.header = self.header();
@@ -76,8 +73,8 @@ impl wire::tables_server::Tables for Node {
         Ok(response.into())
     }
 
-    async fn report(&self, request: Request<wire::ReportRequest>) -> Answer<wire::ReportResponse> {
-        let (tables, request) = (tables(self)?, request.into_inner());
+    pub(super) async fn report(self, request: wire::ReportRequest) -> Answer<wire::ReportResponse> {
+        let tables = tables(&self)?;
         let base = request.acknowledgement.clone().unwrap_or_default();
         let mut response = wire::ReportResponse::default();
         response.header = self.header();
@@ -86,7 +83,7 @@ impl wire::tables_server::Tables for Node {
             response.set_result(wire::acknowledge_response::Result::SendAll);
             return Ok(response.into());
         }
-        response.result = self.acknowledge(Request::new(base)).await?.into_inner().result;
+        response.result = self.clone().acknowledge(base).await?.into_inner().result;
         tables.change(|State { report, .. }| {
             report.features.clone_from(&request.features);
             report.revisions = request.tables.iter().map(|at| (at.table.clone(), at.revision)).collect();
@@ -106,13 +103,5 @@ impl wire::tables_server::Tables for Node {
             report.last = request;
         });
         Ok(response.into())
-    }
-
-    async fn restore_rows(&self, _: Request<wire::RestoreRowsRequest>) -> Answer<wire::RestoreRowsResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
-    }
-
-    async fn list_reports(&self, _: Request<wire::ListReportsRequest>) -> Answer<wire::ListReportsResponse> {
-        Err(Status::unimplemented("not supported by the fake"))
     }
 }
