@@ -1,4 +1,4 @@
-"""Upgrades four hosts from an earlier package under traffic, and then from this one. `run.sh --upgrade-from` starts it.
+"""Upgrades four hosts from the package of the previous release under traffic, and then from this one. `run.sh --upgrade-from` starts it.
 
 Usage: upgrade.py SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY OLD_PACKAGE_DIRECTORY
 """
@@ -15,7 +15,7 @@ from engine import Engine
 from hosts import AUTHORITY, invitation_in
 from images import Images
 from kills import kill_at
-from machines import Site, eventually, run
+from machines import Site, eventually
 from scenarios import containers
 from visitors import Visitor, visits
 from world import Machine, World, domain, in_parallel
@@ -49,8 +49,6 @@ def install_package(host: Machine) -> None:
     before = processes(host), host.run(settings)
     host.run(INSTALL)
     assert (processes(host), host.run(settings)) == before
-    # The changelog's step for a file that 0.1.3 or 0.1.4 has written.
-    host.run("sed -i s/^streamDrainTimeout:/reconnectAfter:/ /etc/flux/balancer.yaml")
     assert old_processes(host)
 
 
@@ -97,7 +95,11 @@ def create_old_site(world: World, packages: str) -> None:
 
 def upgrade_at_once(hosts: list[Machine]) -> str:
     in_parallel(install_package, hosts)
-    output = "\n".join(in_parallel(lambda host: host.run("registryctl upgrade"), hosts))
+    return run_upgrade(hosts)
+
+
+def run_upgrade(hosts: list[Machine]) -> str:
+    output = "\n".join(in_parallel(lambda host: host.run("registryctl upgrade 2>&1"), hosts))
     print(output)
     return output
 
@@ -110,57 +112,45 @@ def check_turns(world: World, unit: str) -> None:
     assert times[0] > 0 and times == sorted(times), f"{unit} was down on two hosts at once: {outages}"
 
 
-def killed_while_restarting(world: World) -> None:
-    """The other hosts still have the old package, whose supervisors cannot hand over."""
-    host = world.hosts[0]
-    install_package(host)
-    [own] = [it["id"] for it in host.query("instances api")["instances"] if it["host"] == host.address]
-    host.run(f"registryctl maintenance {own}")
-    for point in ("node", "balancer", "restart-solo"):
-        print(kill_at(host, f"upgrade-{point}", "registryctl upgrade"))
-    assert f"would put {own} back into rotation" in host.run("registryctl upgrade", (6,))
-    host.run("registryctl upgrade --force")
-    assert not old_processes(host)
-    users = {host.run(f"ps -o uid= -p {host.supervisor(service)}") for service in ("api", "solo")}
-    assert len(users) == 2 and "0" not in users, users
+def programs(world: World) -> list[str]:
+    return [host.run("pgrep -x 'node|sleep'") for host in all_hosts(world)]
 
 
-def others_restart_at_once(world: World) -> None:
-    install_package(world.storage)
-    assert "the upgrade of all nodes" in world.storage.run("registryctl upgrade --deadline 3s", (4,))
-    output = upgrade_at_once(all_hosts(world)[1:])
-    assert "holding the requests of edge" in output and "holding the requests of api" not in output
+def clients(world: World) -> list[list[str]]:
+    """Returns the processes of the balancers and the supervisors, with their programs."""
+    command = "for pid in $(systemctl show --value -p MainPID flux-balancer 'flux-run@*'); do stat -Lc \"$pid %i\" /proc/$pid/exe; done"
+    return [sorted(host.run(command).splitlines()) for host in all_hosts(world)]
+
+
+def nodes_go_first(world: World) -> None:
+    """No balancer or supervisor changes while a node runs the previous release."""
+    first, second, third = world.hosts
+    before = clients(world)
+    in_parallel(install_package, all_hosts(world))
+    assert f"on {first.name}, {second.name}, {third.name}, and then here again" in world.storage.run("registryctl upgrade", (6,))
+    print(kill_at(first, "upgrade-node", "registryctl upgrade"))
+    assert f"on {second.name}, {third.name}, and then here again" in first.run("registryctl upgrade", (6,))
+    assert f"on {third.name}, and then here again" in run_upgrade([second])
+    assert clients(world) == before
+
+
+def last_node_lets_the_others_follow(world: World) -> None:
+    """No service restarts, so the command has no kill point after the balancer."""
+    first, _, third = world.hosts
+    before = programs(world)
+    run_upgrade([third])
+    assert not old_processes(third)
     check_turns(world, "flux-registry")
-    check_turns(world, "flux-run@api")
+    print(kill_at(first, "upgrade-balancer", "registryctl upgrade"))
+    run_upgrade(all_hosts(world))
+    assert programs(world) == before
     for host in world.hosts:
         command = f"curl -so /dev/null -w '%{{http_code}}' http://{host.address}:8062/metrics | grep 401"
         eventually("the metrics port asks for a token", functools.partial(host.output, command))
 
 
-def programs(world: World) -> list[str]:
-    return [host.run("pgrep -x 'node|sleep'") for host in all_hosts(world)]
-
-
-def killed_while_handing_over(world: World) -> None:
-    """The other hosts still have the old package. No service restarts, so the command has no kill point after the balancer."""
-    host, before = world.hosts[0], programs(world)
-    install_package(host)
-    for point in ("node", "balancer"):
-        print(kill_at(host, f"upgrade-{point}", "registryctl upgrade"))
-    host.run("registryctl upgrade")
-    assert not old_processes(host)
-    assert programs(world) == before
-
-
-def others_hand_over_at_once(world: World) -> None:
-    before = programs(world)
-    upgrade_at_once(all_hosts(world)[1:])
-    check_turns(world, "flux-registry")
-    assert programs(world) == before
-
-
 def hands_over(world: World) -> None:
-    """From 0.1.3 on, programs, workers, containers and versions on standby keep running."""
+    """Programs, workers, containers and versions on standby keep running."""
     first, _, third = world.hosts
 
     def copies() -> object:
@@ -234,22 +224,12 @@ def check_complete(world: World) -> None:
         host.run("systemctl is-active flux-backup.timer")
 
 
-def can_hand_over(packages: str) -> bool:
-    """Returns whether the package is of 0.1.3 or later. The earlier releases all have the version 0.1.0."""
-    [package] = Path(packages).glob("flux_*.deb")
-    return not run("dpkg-deb", "--field", package, "Version", capture_output=True, text=True).stdout.startswith("0.1.0")
-
-
 def main(system: str, work: str, packages: str, old_packages: str) -> None:
     with Site(system, work) as site:
         world = World(site, packages)
         create_old_site(world, old_packages)
-        if can_hand_over(old_packages):
-            first_host, other_hosts = killed_while_handing_over, others_hand_over_at_once
-        else:
-            first_host, other_hosts = killed_while_restarting, others_restart_at_once
-        under_traffic(world, first_host)
-        for step in (other_hosts, hands_over, waits_for_a_missing_node):
+        under_traffic(world, nodes_go_first)
+        for step in (last_node_lets_the_others_follow, hands_over, waits_for_a_missing_node):
             under_traffic(world, step)
             check_complete(world)
         warns_with_two_voters(world)

@@ -155,10 +155,9 @@ def upgrade(site: Site, packages: str, released: str) -> None:
     first.run(remedy)
 
     def upgrade_hosts() -> None:
+        # The first run upgrades only the node, and the second finds all nodes upgraded.
         for host in (first, second, first):
-            print(host.output("registryctl upgrade 2>&1"))
-        for host in hosts:
-            host.run("registryctl upgrade")
+            print(host.run("registryctl upgrade 2>&1"))
 
     under_load(second, "-H 'Host: box.test' http://127.0.0.1/health", upgrade_hosts)
     assert ports == [port for service in ("web", "pay", "box") for port in ports_of(first, service)], "the copies kept running"

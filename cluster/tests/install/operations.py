@@ -17,6 +17,7 @@ from hosts import (
     failure,
     invitation_in,
     prevent_handover,
+    start_supervisor_from,
 )
 from kills import kill_at
 from machines import Site, eventually
@@ -157,6 +158,24 @@ class Cluster:
         file.write_text(text)
         self.repeat_upgrade(self.second)
 
+    def upgrade_from_a_release_that_is_too_old(self) -> None:
+        """The supervisor runs a copy of this release's program that calls itself 0.1.5."""
+        program = self.first.root / "usr/bin/flux-cluster"
+        release = self.first.run("registryctl --version").split()[1]
+        old = self.first.root / "usr/local/bin/registryctl-old"
+        old.write_bytes(program.read_bytes().replace(f"{release} (".encode(), b"0.1.5 ("))
+        old.chmod(0o755)
+        start_supervisor_from(self.first, "old", "/usr/local/bin/registryctl-old")
+        install(self.first, "old")
+        old.unlink()
+        install_package_again(self.first)
+        before = old_processes(self.first)
+        output = failure(self.first, UPGRADE)
+        assert "flux-run@old.service runs 0.1.5" in output and "install the package of 0.1.6" in output, output
+        assert set(before) <= set(old_processes(self.first))
+        self.first.run("registryctl uninstall old")
+        self.repeat_upgrade(self.first)
+
     def upgrade_with_a_program_that_keeps_crashing(self) -> None:
         self.first.run("registryctl install brief --port none --ready-after 100ms -- sleep 3")
         eventually("three restarts", lambda: re.search("ten minutes: [3-9]", self.first.unit("flux-run@brief", "StatusText")))
@@ -181,6 +200,7 @@ def main(base: str, work: str, packages: str) -> None:
         cluster.step(cluster.kill_upgrade_after_the_node, "web")
         cluster.step(cluster.kill_upgrade_after_the_balancer, "web")
         cluster.step(cluster.upgrade_to_a_program_that_rejects_the_flags, "web")
+        cluster.step(cluster.upgrade_from_a_release_that_is_too_old, "web")
         cluster.step(cluster.upgrade_with_a_program_that_keeps_crashing, "web")
         cluster.step(cluster.upgrade_with_a_node_that_keeps_crashing, "web")
         install_without_handover(cluster.second, "solo")

@@ -6,6 +6,7 @@
 //! | `protocol`, `ssh` | The messages, and the connection to one host |
 //! | `archive`, `upload` | Packing a release, and sending it |
 //! | `setup`, `package` | `init --on`, and the package that it and `upgrade` bring |
+//! | `upgrade` | The order of the hosts in `upgrade --on` |
 //! | `description`, `exec` | The output of `describe`, and `exec --on` |
 //! | `floating` | Moving VRRP to the visitors' network |
 //! | `originals` | Which files of variables this machine has sent |
@@ -25,6 +26,7 @@ pub(crate) mod protocol;
 pub(crate) mod releases;
 pub(crate) mod setup;
 mod ssh;
+pub(crate) mod upgrade;
 mod upload;
 
 use std::io::{self, BufRead, Read};
@@ -164,10 +166,11 @@ pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFutu
             };
             return Err(CliError::NotFound { what, hint });
         }
-        let mut connections = match (kind, &flags.setup.package) {
-            (Kind::Exec(_), _) => return Box::pin(exec_on_each(session, &chosen, &words)).await,
-            (Kind::Upgrade, Some(path)) => {
-                Box::pin(Package::open(path)?.send_to_all(session, &chosen)).await?
+        let mut connections = match kind {
+            Kind::Exec(_) => return Box::pin(exec_on_each(session, &chosen, &words)).await,
+            Kind::Upgrade => {
+                let package = flags.setup.package.as_deref().map(Package::open).transpose()?;
+                return Box::pin(upgrade::run(session, &chosen, &words, package, print)).await;
             }
             _ => Box::pin(ssh::connect_all(session, &chosen, Scope::Everything)).await?,
         };
@@ -198,14 +201,7 @@ pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFutu
         }
         let request = Request::Run { words, is_json: session.output.json, sent };
         for (position, mut connection) in connections.into_iter().enumerate() {
-            let run = async {
-                if flags.setup.package.is_some() {
-                    connection =
-                        Box::pin(package::install(session, &mut connection, &chosen[position])).await?;
-                }
-                connection.ask::<String>(session, &request).await
-            };
-            match run.await {
+            match connection.ask::<String>(session, &request).await {
                 Ok(output) => print(session, &chosen[position].name, &output)?,
                 Err(error) => {
                     name_progress(session, &chosen, position);

@@ -2,6 +2,7 @@
 
 mod balancer;
 mod node;
+mod releases;
 mod settings;
 
 use std::path::PathBuf;
@@ -12,29 +13,29 @@ use flux_client::Client;
 use flux_session::flags::values::duration;
 use flux_session::host::layout::{self, Layout};
 use flux_session::host::secret;
-use flux_session::output::{line, table};
 use flux_session::{CliError, Session};
 use proto::registry::v1 as wire;
-use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::backup;
 use super::config::migrate;
 use super::config::record::{NODE, Record, is_name};
-use super::firewall;
+use super::remote::upgrade::{Outcome, Stage, UnitOutcome};
 use super::servers::running::State;
 use super::servers::turn::{self, Obstacle, Turns, wait};
 use super::servers::{checks, libraries, start};
-use super::service::restart::Restarts;
+use super::service::restart::{self, Restarts};
 use super::service::upkeep;
 use super::system::changes::Changes;
+use super::{firewall, float};
 
 pub(super) const HELP: &str = "Examples:
   registryctl upgrade --on all --package flux_*.deb
   apt-get install ./flux_*.deb && registryctl upgrade
 
-Without --on, run it on every host, at once or in any order. The hosts take turns, and a repetition skips what is done.
-The programs of services keep running.";
+All nodes go first, then the balancers, and then the supervisors. The programs of services keep running.
+Without --on, run it on every host that has a node, and then on every host. The hosts take turns, and a repetition skips
+what is done.";
 
 #[derive(Debug, Args)]
 pub struct Upgrade {
@@ -50,6 +51,9 @@ pub struct Upgrade {
     /// With --on, first install this Debian package of flux on each host.
     #[arg(long = "package", value_name = "FILE", requires = "on")]
     _package: Option<PathBuf>,
+    /// Do only this stage. --on gives it to the hosts.
+    #[arg(long, hide = true, conflicts_with = "on")]
+    stage: Option<Stage>,
 }
 
 pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgrade) -> Result<(), CliError> {
@@ -66,59 +70,128 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Upgr
     layout::connect(session, &endpoints, &layout.path(layout::CA), sources.token.take())?;
     // A closed terminal must not interrupt a restart.
     let _hangups = signal(SignalKind::hangup());
-    settings::check(layout, &record).await?;
-    start::reload_units().await?;
-    Box::pin(migrate::record_address(session, layout, &mut changes, &record)).await?;
-    Box::pin(upkeep::prepare_upgrade(session, layout)).await?;
+    let services = services(layout)?;
+    let is_due = |stage| flags.stage.is_none_or(|only| only == stage);
+    if is_due(Stage::Checks) {
+        Box::pin(prepare(session, layout, &mut changes, &record, &services, flags.deadline)).await?;
+    }
+    let client = record.has(NODE).then(|| session.client.clone());
+    let (turns, mut units) = (Turns { client, host: &record, limit: flags.deadline }, Vec::new());
+    if is_due(Stage::Nodes) && record.has(NODE) {
+        units.push((node::UNIT.to_owned(), Box::pin(node::upgrade(session, &turns)).await?));
+        require_running(&units)?;
+    }
+    if is_due(Stage::Balancers) || is_due(Stage::Supervisors) {
+        let clients = client_units(&record, &services);
+        let nodes = Box::pin(releases::awaited_nodes(session, &clients, flags.deadline)).await?;
+        if !nodes.is_empty() {
+            changes.end(session, Ok(())).await?;
+            return stop_before_clients(session, &units, &nodes);
+        }
+    }
+    if is_due(Stage::Balancers) && record.has_balancer() {
+        units.push((balancer::UNIT.to_owned(), Box::pin(balancer::upgrade(session, flags.deadline)).await?));
+        require_running(&units)?;
+    }
+    let mut result = Ok(());
+    if is_due(Stage::Supervisors) {
+        units.extend(Box::pin(upgrade_services(session, layout, turns, &services, flags.force)).await?);
+        if record.has_balancer() {
+            Box::pin(balancer::await_old(session, flags.deadline)).await?;
+        }
+        result = Box::pin(backup::enable(session, layout, &mut changes)).await;
+        result = result.and_then(|()| migrate::add_metrics_port(session, layout, &mut changes, &record));
+        for (message, remedy) in libraries::outdated_units(layout).await {
+            session.log(&format!("warning: {message}; {remedy}"));
+        }
+    }
+    changes.end(session, result).await?;
+    report(session, &units)
+}
 
+/// Checks that the host can be upgraded, and gives it the files and the firewall of this release. It restarts nothing.
+async fn prepare(
+    session: &Session<'_>,
+    layout: &Layout,
+    changes: &mut Changes<'_>,
+    record: &Record,
+    services: &[String],
+    limit: Duration,
+) -> Result<(), CliError> {
+    let mut units = client_units(record, services);
+    units.extend(record.has(NODE).then(|| (node::UNIT.to_owned(), node::PROGRAM)));
+    Box::pin(releases::require_previous(session, &units)).await?;
+    settings::check(layout, record).await?;
+    float::require_guard(layout)?;
+    start::reload_units().await?;
+    Box::pin(migrate::record_address(session, layout, changes, record)).await?;
+    Box::pin(upkeep::prepare_upgrade(session, layout)).await?;
     if record.has(NODE) {
         // The steps below would wait for the registry, which may have no other node.
-        require_running(&[(node::UNIT.to_owned(), Box::pin(node::state(session, flags.deadline)).await?)])?;
+        require_running(&[(node::UNIT.to_owned(), Box::pin(node::state(session, limit)).await?)])?;
     }
     Box::pin(firewall::trial::require_no_outside_callers(session, layout)).await?;
-    Box::pin(firewall::enable(session, layout, &mut changes)).await?;
-    let services = services(layout)?;
-    let needs_token = !record.has(NODE) && !services.is_empty();
-    let client = match needs_token {
-        true => Box::pin(client_for_turns(session, layout, flags.deadline)).await?,
-        false => record.has(NODE).then(|| session.client.clone()),
-    };
-    let turns = Turns { client, host: &record, limit: flags.deadline };
-    let restarts = Restarts { layout, turns: &turns, force: flags.force };
-    let units = Box::pin(upgrade_units(session, &restarts, &services)).await;
+    Box::pin(firewall::enable(session, layout, changes)).await
+}
+
+/// Returns the units that are clients of the registry, each with its program.
+fn client_units(record: &Record, services: &[String]) -> Vec<(String, &'static str)> {
+    let balancer = record.has_balancer().then(|| (balancer::UNIT.to_owned(), balancer::PROGRAM));
+    balancer.into_iter().chain(services.iter().map(|name| (service_unit(name), restart::PROGRAM))).collect()
+}
+
+fn service_unit(name: &str) -> String {
+    format!("flux-run@{name}.service")
+}
+
+/// Ends a run that finds other `nodes` on the previous release. It succeeds if it has upgraded this host's node.
+fn stop_before_clients(
+    session: &mut Session<'_>,
+    units: &[(String, State)],
+    nodes: &[String],
+) -> Result<(), CliError> {
+    let what =
+        "this host's balancer and supervisors keep the old release until all nodes are upgraded".to_owned();
+    let hint = format!("run `registryctl upgrade` on {}, and then here again", nodes.join(", "));
+    if !units.iter().any(|(_, state)| *state == State::Restarted) {
+        return Err(CliError::Refused { what, hint });
+    }
+    session.log(&format!("{what}; {hint}"));
+    report(session, units)
+}
+
+async fn upgrade_services(
+    session: &Session<'_>,
+    layout: &Layout,
+    mut turns: Turns<'_>,
+    services: &[String],
+    force: bool,
+) -> Result<Vec<(String, State)>, CliError> {
+    let needs_token = turns.client.is_none() && !services.is_empty();
+    if needs_token {
+        turns.client = Box::pin(client_for_turns(session, layout, turns.limit)).await?;
+    }
+    let units =
+        Box::pin(replace_supervisors(session, &Restarts { layout, turns: &turns, force }, services)).await;
     if needs_token && turns.client.is_some() {
         let mut request = wire::RevokeServiceTokensRequest::default();
         request.service = turn::SERVICE.to_owned();
         // Its secret ends with this process, and the next upgrade revokes it too.
         let _ = Box::pin(session.call(request)).await;
     }
-    // A supervisor of the earlier release may have started a copy since.
+    // A supervisor of the previous release may have started a copy since the firewall was enabled.
     let closed = Box::pin(firewall::close_running(layout)).await;
     let units = units?;
     closed?;
-    let result = Box::pin(backup::enable(session, layout, &mut changes)).await;
-    let result = result.and_then(|()| migrate::add_metrics_port(session, layout, &mut changes, &record));
-    changes.end(session, result).await?;
-    for (message, remedy) in libraries::outdated_units(layout).await {
-        session.log(&format!("warning: {message}; {remedy}"));
-    }
-    report(session, &units)
+    Ok(units)
 }
 
-async fn upgrade_units(
+async fn replace_supervisors(
     session: &Session<'_>,
     restarts: &Restarts<'_>,
     services: &[String],
 ) -> Result<Vec<(String, State)>, CliError> {
-    let (turns, mut units) = (restarts.turns, Vec::new());
-    if turns.host.has(NODE) {
-        units.push((node::UNIT.to_owned(), Box::pin(node::upgrade(session, turns)).await?));
-        require_running(&units)?;
-    }
-    if turns.host.has_balancer() {
-        units.push((balancer::UNIT.to_owned(), Box::pin(balancer::upgrade(session, turns.limit)).await?));
-        require_running(&units)?;
-    }
+    let mut units = Vec::new();
     for name in services {
         let state = match Box::pin(restarts.upgrade(session, name)).await {
             Err(refusal @ CliError::Refused { .. }) => {
@@ -127,10 +200,7 @@ async fn upgrade_units(
             }
             result => result?,
         };
-        units.push((format!("flux-run@{name}.service"), state));
-    }
-    if turns.host.has_balancer() {
-        Box::pin(balancer::await_old(session, turns.limit)).await?;
+        units.push((service_unit(name), state));
     }
     Ok(units)
 }
@@ -170,15 +240,11 @@ async fn client_for_turns(
 }
 
 fn report(session: &mut Session<'_>, units: &[(String, State)]) -> Result<(), CliError> {
-    let text = if session.output.json {
-        let units: Vec<_> =
-            units.iter().map(|(unit, state)| json!({"unit": unit, "state": state.as_str()})).collect();
-        line(&json!({ "units": units }))
-    } else {
-        let rows: Vec<_> =
-            units.iter().map(|(unit, state)| vec![unit.clone(), state.as_str().to_owned()]).collect();
-        table(&["UNIT", "STATE"], rows)
+    let row = |(unit, state): &(String, State)| UnitOutcome {
+        unit: unit.clone(),
+        state: state.as_str().to_owned(),
     };
+    let text = Outcome { units: units.iter().map(row).collect() }.text(session.output.json);
     session.console.end_progress();
     session.print(&text)?;
     if units.iter().any(|(_, state)| *state == State::Outdated) {

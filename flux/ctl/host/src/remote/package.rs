@@ -121,9 +121,5 @@ pub(super) async fn install(
 ) -> Result<Connection, CliError> {
     connection.ask::<()>(session, &Request::InstallPackage { updates_lists: false }).await?;
     connection.close(session).await;
-    let destination = ssh::destination(session, host).await;
-    let mut installed = Connection::open(session, &host.name, &destination, ssh::SERVER, Scope::Everything)?;
-    // The first connection has verified the host, which has been changed since.
-    installed.is_greeted = true;
-    Ok(installed)
+    ssh::reconnect(session, host).await
 }

@@ -48,6 +48,14 @@ struct Pipes {
     output: BufReader<ChildStdout>,
 }
 
+/// Opens another connection to a host that an earlier one has verified, and that may have been changed since.
+pub(super) async fn reconnect(session: &Session<'_>, host: &wire::Host) -> Result<Connection, CliError> {
+    let destination = destination(session, host).await;
+    let mut connection = Connection::open(session, &host.name, &destination, SERVER, Scope::Everything)?;
+    connection.is_greeted = true;
+    Ok(connection)
+}
+
 /// Connects to every host before any is changed. It takes one at a time, because `ssh` may ask questions.
 pub(super) async fn connect_all(
     session: &Session<'_>,
@@ -260,7 +268,7 @@ impl Connection {
                 ),
                 hint: format!(
                     "`{ssh}` must reach that host, as root or as a user with sudo that needs no password, and the host \
-                     needs the package of flux 0.1.4 or later",
+                     needs the package of this release",
                     ssh = command!("ssh {}", destination),
                 ),
             },
