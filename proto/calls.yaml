@@ -234,27 +234,6 @@ Deploys.WaitSettings:
   rest:
     POST /v1/settings/wait: { id: waitSettings, summary: Wait until settings are applied, errors: [409] }
 
-Deploys.GetServiceSettings:
-  label: get_settings
-  grant: read
-  limit: none
-  sdk: null
-  rest: {}
-
-Deploys.SetServiceSettings:
-  label: set_settings
-  grant: operate
-  limit: none
-  sdk: null
-  rest: {}
-
-Deploys.ListServiceSettings:
-  label: list_settings
-  grant: visible
-  limit: stream
-  sdk: null
-  rest: {}
-
 Settings.GetSettings:
   label: get_settings
   grant: read

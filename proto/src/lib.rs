@@ -11,9 +11,8 @@ pub mod calls;
 #[doc(hidden)]
 pub mod codec;
 pub mod metadata;
-mod settings;
 
-use std::fmt;
+use std::{collections::BTreeMap, fmt};
 
 /// The encoded `FileDescriptorSet` of all `.proto` files, with their comments.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!("gen/descriptors.bin");
@@ -41,6 +40,12 @@ pub mod raft {
 #[allow(missing_docs, clippy::all, unused_qualifications)]
 pub mod legacy {
     include!("gen/serviceregistry.rs");
+}
+
+impl From<BTreeMap<String, u32>> for registry::v1::TrafficShares {
+    fn from(shares: BTreeMap<String, u32>) -> Self {
+        Self { shares }
+    }
 }
 
 /// Omits the secret.

@@ -178,8 +178,10 @@ impl Barrier {
     /// Adds what the balancers have cut to the `report` of a confirmed drain. A failure to ask does not fail the drain.
     async fn add_cuts(&self, mut report: BarrierReport) -> BarrierReport {
         let (Subject::Drained { id, .. } | Subject::Retired { id }) = &self.subject else { return report };
-        let mut request = wire::ListReportsRequest::default();
-        request.table = Topic::Drains.table().as_str().to_owned();
+        let request = wire::ListReportsRequest {
+            table: Topic::Drains.table().as_str().to_owned(),
+            ..Default::default()
+        };
         let Ok(answer) = self.dispatcher.call_with_timeout(request, CALL_TIMEOUT_MIN).await else {
             return report;
         };

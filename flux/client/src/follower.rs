@@ -61,10 +61,14 @@ impl Follower {
         generation: u32,
     ) -> Follower {
         dispatcher.start_member_refresh();
-        let mut request = wire::FollowRequest::default();
-        request.seq = u64::from(generation) << 40;
-        (request.service, request.id, request.host) = (service.to_owned(), id.clone(), clip(host));
-        request.profile = Some(convert::profile(profile));
+        let request = wire::FollowRequest {
+            seq: u64::from(generation) << 40,
+            service: service.to_owned(),
+            id: id.clone(),
+            host: clip(host),
+            profile: Some(convert::profile(profile)),
+            ..Default::default()
+        };
         let (report, reports) = watch::channel(request);
         let ((assignments, assignment), (errors, error)) = (watch::channel(None), watch::channel(None));
         let left = CancellationToken::new();

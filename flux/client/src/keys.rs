@@ -134,23 +134,20 @@ impl Keys {
     /// Deletes a key, and returns whether it existed. If the key is a lock, its holder loses it.
     pub async fn delete(&self, key: &str) -> Result<Answer<bool>, Error> {
         check_key(key)?;
-        let mut request = wire::DeleteKeyRequest::default();
-        request.key = key.to_owned();
+        let request = wire::DeleteKeyRequest { key: key.to_owned(), ..Default::default() };
         Ok(self.send_delete(request).await?.map(|deleted| deleted > 0))
     }
 
     /// Deletes all keys that start with `prefix`, which must not be empty, and returns their number.
     pub async fn delete_prefix(&self, prefix: &str) -> Result<Answer<u64>, Error> {
         check_key(prefix)?;
-        let mut request = wire::DeleteKeyRequest::default();
-        request.prefix = prefix.to_owned();
+        let request = wire::DeleteKeyRequest { prefix: prefix.to_owned(), ..Default::default() };
         self.send_delete(request).await
     }
 
     /// Deletes every key of the store, and returns their number.
     pub async fn delete_all(&self) -> Result<Answer<u64>, Error> {
-        let mut request = wire::DeleteKeyRequest::default();
-        request.all = true;
+        let request = wire::DeleteKeyRequest { all: true, ..Default::default() };
         self.send_delete(request).await
     }
 

@@ -18,8 +18,10 @@ pub struct RoutesChange(wire::SetRoutesRequest);
 impl RoutesChange {
     /// Replaces all routes of the service. An empty list removes them.
     pub fn replace(routes: impl IntoIterator<Item = impl Into<String>>) -> RoutesChange {
-        let mut request = wire::SetRoutesRequest::default();
-        request.routes = routes.into_iter().map(Into::into).collect();
+        let mut request = wire::SetRoutesRequest {
+            routes: routes.into_iter().map(Into::into).collect(),
+            ..Default::default()
+        };
         request.clear_routes = request.routes.is_empty();
         RoutesChange(request)
     }

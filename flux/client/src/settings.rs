@@ -229,8 +229,10 @@ async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Latest>) {
     let (mut access_failures, mut failures) = (AccessFailures::default(), 0u32);
     loop {
         let next = Instant::now() + POLL_GAP;
-        let mut request = wire::ListSettingsRequest::default();
-        request.after_revision = held.as_ref().map_or(0, |(_, revision)| *revision);
+        let mut request = wire::ListSettingsRequest {
+            after_revision: held.as_ref().map_or(0, |(_, revision)| *revision),
+            ..Default::default()
+        };
         // The shortest wait reads the node's local state, which needs no leader.
         request.wait_ms = if held.is_some() { POLL_WAIT_MS } else { 1 };
         request.history.clone_from(&history);

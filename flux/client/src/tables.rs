@@ -151,10 +151,13 @@ impl Client {
     /// Applies all of `writes` or none, at most once. It fails with [`Code::Precondition`](crate::Code::Precondition) if
     /// a row has changed. Only [`Table::Certificates`] and the rows of drained hosts can be written.
     pub async fn write_rows(&self, table: Table, writes: Vec<RowWrite>) -> Result<Written, Error> {
-        let mut request = wire::WriteRowsRequest::default();
-        request.table = table.as_str().to_owned();
-        request.writes = writes.into_iter().map(|write| write.0).collect();
-        (request.by, request.why) = (self.dispatcher.name.clone(), self.why.to_string());
+        let mut request = wire::WriteRowsRequest {
+            table: table.as_str().to_owned(),
+            writes: writes.into_iter().map(|write| write.0).collect(),
+            by: self.dispatcher.name.clone(),
+            why: self.why.to_string(),
+            ..Default::default()
+        };
         (request.client, request.seq) = self.dispatcher.next_idempotency_key();
         let reply = self.dispatcher.call(request).await?.value;
         Ok(Written { revision: reply.table_revision, mod_revs: reply.mod_revs })

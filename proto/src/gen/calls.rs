@@ -275,17 +275,6 @@ pub static DEPLOYS_DRAIN: Call = Call {
     compresses: false,
 };
 
-/// `Deploys.GetServiceSettings`.
-pub static DEPLOYS_GET_SERVICE_SETTINGS: Call = Call {
-    grpc: Some("/registry.v1.Deploys/GetServiceSettings"),
-    rest: &[],
-    label: Some("get_settings"),
-    is_legacy: false,
-    grant: Grant::Read,
-    limit: Limit::None,
-    compresses: false,
-};
-
 /// `Deploys.Join`.
 pub static DEPLOYS_JOIN: Call = Call {
     grpc: Some("/registry.v1.Deploys/Join"),
@@ -315,28 +304,6 @@ pub static DEPLOYS_LIST_PARTICIPANTS: Call = Call {
     label: Some("list_participants"),
     is_legacy: false,
     grant: Grant::Visible,
-    limit: Limit::None,
-    compresses: false,
-};
-
-/// `Deploys.ListServiceSettings`.
-pub static DEPLOYS_LIST_SERVICE_SETTINGS: Call = Call {
-    grpc: Some("/registry.v1.Deploys/ListServiceSettings"),
-    rest: &[],
-    label: Some("list_settings"),
-    is_legacy: false,
-    grant: Grant::Visible,
-    limit: Limit::Stream,
-    compresses: false,
-};
-
-/// `Deploys.SetServiceSettings`.
-pub static DEPLOYS_SET_SERVICE_SETTINGS: Call = Call {
-    grpc: Some("/registry.v1.Deploys/SetServiceSettings"),
-    rest: &[],
-    label: Some("set_settings"),
-    is_legacy: false,
-    grant: Grant::Operate,
     limit: Limit::None,
     compresses: false,
 };
@@ -1193,12 +1160,9 @@ pub static ALL: &[&Call] = &[
     &DEPLOY_COMMANDS_ABORT_COMMAND,
     &DEPLOYS_ACKNOWLEDGE,
     &DEPLOYS_DRAIN,
-    &DEPLOYS_GET_SERVICE_SETTINGS,
     &DEPLOYS_JOIN,
     &DEPLOYS_LEAVE,
     &DEPLOYS_LIST_PARTICIPANTS,
-    &DEPLOYS_LIST_SERVICE_SETTINGS,
-    &DEPLOYS_SET_SERVICE_SETTINGS,
     &DEPLOYS_WAIT_READY,
     &DEPLOYS_WAIT_SETTINGS,
     &DISCOVERY_PROMETHEUS,

@@ -2222,644 +2222,249 @@ pub mod admin_client {
         }
     }
 }
-/// Generated server implementations.
-pub mod admin_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-        clippy::double_must_use,
+/// A token without its secret.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct TokenInfo {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Each is `read`, `register`, `balance`, `operate`, `deploy`, `logs` or `admin`, optionally followed by
+    /// `:service` or `:prefix*`; or `kv-read` or `kv-write`, optionally followed by `:prefix`.
+    #[prost(string, repeated, tag = "2")]
+    pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Unix time in milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub created_at_ms: u64,
+    /// Unix time in milliseconds. 0 if the token does not expire.
+    #[prost(uint64, tag = "4")]
+    pub expires_at_ms: u64,
+    /// The authenticated identity that created the token.
+    #[prost(string, tag = "5")]
+    pub created_by: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateTokenRequest {
+    /// 1..64 letters, digits, `.`, `_` and `-`, starting with a letter or digit. `root`, `anonymous` and `registry` are
+    /// reserved.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// 1..32 grants, such as `register:web` or `read:shop-*`.
+    #[prost(string, repeated, tag = "2")]
+    pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The token's lifetime in milliseconds, at most 100 years. 0 means that it does not expire.
+    #[prost(uint64, tag = "3")]
+    pub ttl_ms: u64,
+    /// The actor (`by`) and reason (`why`) to record with the change.
+    #[prost(string, tag = "4")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "5")]
+    pub why: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct CreateTokenResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The secret. The registry stores only its SHA-256 hash.
+    #[prost(string, tag = "2")]
+    pub token: ::prost::alloc::string::String,
+    #[prost(message, optional, tag = "3")]
+    pub info: ::core::option::Option<TokenInfo>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListTokensRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListTokensResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub tokens: ::prost::alloc::vec::Vec<TokenInfo>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeTokenRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub why: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeTokenResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether a token was revoked.
+    #[prost(bool, tag = "2")]
+    pub found: bool,
+}
+/// A token as a backup stores it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StoredToken {
+    #[prost(message, optional, tag = "1")]
+    pub info: ::core::option::Option<TokenInfo>,
+    /// The SHA-256 hash of the secret, as 64 hexadecimal digits.
+    #[prost(string, tag = "2")]
+    pub sha256: ::prost::alloc::string::String,
+}
+/// A frame of a backup file.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BackupTokens {
+    #[prost(message, repeated, tag = "1")]
+    pub tokens: ::prost::alloc::vec::Vec<StoredToken>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RestoreTokensRequest {
+    /// At most 256 per request.
+    #[prost(message, repeated, tag = "1")]
+    pub tokens: ::prost::alloc::vec::Vec<StoredToken>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RestoreTokensResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The number of tokens that the cluster now has as in the backup, including those that it already had.
+    #[prost(uint32, tag = "2")]
+    pub restored: u32,
+    /// The names that were skipped because the cluster has another token of that name.
+    #[prost(string, repeated, tag = "3")]
+    pub kept: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The names that were skipped because this cluster has revoked the token.
+    #[prost(string, repeated, tag = "4")]
+    pub revoked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WhoAmIRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WhoAmIResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether the responding node checks tokens. If it does not, every caller has the grant `admin`.
+    #[prost(bool, tag = "2")]
+    pub authentication_enabled: bool,
+    /// The token's name, `root` or `anonymous`. Empty if authentication is off.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "4")]
+    pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// When the caller's token expires, as Unix time in milliseconds. 0 if it does not.
+    #[prost(uint64, tag = "5")]
+    pub expires_at_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListLossesRequest {
+    /// Empty means all readable services.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The addresses of the instances and workers that would stop. At most 256.
+    #[prost(string, repeated, tag = "2")]
+    pub hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListLossesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The readable ones among the first 5,000.
+    #[prost(message, repeated, tag = "2")]
+    pub losses: ::prost::alloc::vec::Vec<Loss>,
+}
+/// A need that those hosts serve, and that the ready instances elsewhere do not meet.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Loss {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    #[prost(enumeration = "loss::Need", tag = "2")]
+    pub need: i32,
+    /// Whether an instance elsewhere may serve it, although the balancers do not all confirm that.
+    #[prost(bool, tag = "3")]
+    pub uncertain: bool,
+    /// Names the need and the cause, as in `the TCP port 5432 would have no ready instance with the tag primary`.
+    #[prost(string, tag = "4")]
+    pub problem: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `Loss`.
+pub mod loss {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
     )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with AdminServer.
-    #[async_trait]
-    pub trait Admin: std::marker::Send + std::marker::Sync + 'static {
-        /// Returns the node's own state and its view of the cluster.
-        async fn status(
-            &self,
-            request: tonic::Request<super::StatusRequest>,
-        ) -> std::result::Result<tonic::Response<super::StatusResponse>, tonic::Status>;
-        /// Returns the members and their addresses, as last applied by this node.
-        async fn members(
-            &self,
-            request: tonic::Request<super::MembersRequest>,
-        ) -> std::result::Result<tonic::Response<super::MembersResponse>, tonic::Status>;
-        /// Adds a node as a learner, which replicates the log but does not vote.
-        async fn add_learner(
-            &self,
-            request: tonic::Request<super::AddLearnerRequest>,
-        ) -> std::result::Result<tonic::Response<super::MembersResponse>, tonic::Status>;
-        /// Promotes a learner that has caught up to a voter.
-        async fn promote(
-            &self,
-            request: tonic::Request<super::PromoteRequest>,
-        ) -> std::result::Result<tonic::Response<super::MembersResponse>, tonic::Status>;
-        /// Removes a node permanently. Its id cannot be reused.
-        async fn remove_member(
-            &self,
-            request: tonic::Request<super::RemoveMemberRequest>,
-        ) -> std::result::Result<tonic::Response<super::MembersResponse>, tonic::Status>;
-        /// Transfers leadership to another voter.
-        async fn transfer_leadership(
-            &self,
-            request: tonic::Request<super::TransferLeadershipRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransferLeadershipResponse>,
-            tonic::Status,
-        >;
-        /// Takes a Raft snapshot now and purges the log entries that it covers.
-        async fn snapshot(
-            &self,
-            request: tonic::Request<super::SnapshotRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SnapshotResponse>,
-            tonic::Status,
-        >;
-        /// Server streaming response type for the Backup method.
-        type BackupStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::BackupResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Streams a backup file of the whole catalog at one revision. The read is linearizable. The file ends with its own
-        /// checksum, so verifying the file also detects a truncated stream.
-        async fn backup(
-            &self,
-            request: tonic::Request<super::BackupRequest>,
-        ) -> std::result::Result<tonic::Response<Self::BackupStream>, tonic::Status>;
-        /// Registers records from a backup. Each keeps its provenance and gets a new `reg_rev` and a full lease. Fails with
-        /// FAILED_PRECONDITION, reason REFUSED, if the catalog is not empty and `mode` is unspecified. Safe to retry.
-        async fn restore(
-            &self,
-            request: tonic::Request<super::RestoreRequest>,
-        ) -> std::result::Result<tonic::Response<super::RestoreResponse>, tonic::Status>;
-        /// Immediately expires the leases that mass-expiry protection is delaying. Use it after confirming that the instances
-        /// are gone. Only the leader serves this call.
-        async fn release_leases(
-            &self,
-            request: tonic::Request<super::ReleaseLeasesRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReleaseLeasesResponse>,
-            tonic::Status,
-        >;
+    #[repr(i32)]
+    pub enum Need {
+        Unspecified = 0,
+        /// The service as a whole.
+        Service = 1,
+        /// A route, an internal name or a TCP port.
+        Route = 2,
+        /// The setting `min_ready`.
+        MinReady = 3,
+        /// The requests that a deploy holds until it has replaced the copies.
+        HeldRequests = 4,
+        /// The jobs of a service that has only workers.
+        Jobs = 5,
     }
-    /// Cluster administration.
-    #[derive(Debug)]
-    pub struct AdminServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> AdminServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
+    impl Need {
+        /// String value of the enum field names used in the ProtoBuf definition.
         ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "NEED_UNSPECIFIED",
+                Self::Service => "SERVICE",
+                Self::Route => "ROUTE",
+                Self::MinReady => "MIN_READY",
+                Self::HeldRequests => "HELD_REQUESTS",
+                Self::Jobs => "JOBS",
+            }
         }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for AdminServer<T>
-    where
-        T: Admin,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/registry.v1.Admin/Status" => {
-                    #[allow(non_camel_case_types)]
-                    struct StatusSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::StatusRequest>
-                    for StatusSvc<T> {
-                        type Response = super::StatusResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::StatusRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::status(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = StatusSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Admin/Members" => {
-                    #[allow(non_camel_case_types)]
-                    struct MembersSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::MembersRequest>
-                    for MembersSvc<T> {
-                        type Response = super::MembersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::MembersRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::members(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = MembersSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Admin/AddLearner" => {
-                    #[allow(non_camel_case_types)]
-                    struct AddLearnerSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::AddLearnerRequest>
-                    for AddLearnerSvc<T> {
-                        type Response = super::MembersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AddLearnerRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::add_learner(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AddLearnerSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Admin/Promote" => {
-                    #[allow(non_camel_case_types)]
-                    struct PromoteSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::PromoteRequest>
-                    for PromoteSvc<T> {
-                        type Response = super::MembersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::PromoteRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::promote(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = PromoteSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Admin/RemoveMember" => {
-                    #[allow(non_camel_case_types)]
-                    struct RemoveMemberSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::RemoveMemberRequest>
-                    for RemoveMemberSvc<T> {
-                        type Response = super::MembersResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RemoveMemberRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::remove_member(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RemoveMemberSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Admin/TransferLeadership" => {
-                    #[allow(non_camel_case_types)]
-                    struct TransferLeadershipSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::TransferLeadershipRequest>
-                    for TransferLeadershipSvc<T> {
-                        type Response = super::TransferLeadershipResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::TransferLeadershipRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::transfer_leadership(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = TransferLeadershipSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Admin/Snapshot" => {
-                    #[allow(non_camel_case_types)]
-                    struct SnapshotSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::SnapshotRequest>
-                    for SnapshotSvc<T> {
-                        type Response = super::SnapshotResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SnapshotRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::snapshot(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SnapshotSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Admin/Backup" => {
-                    #[allow(non_camel_case_types)]
-                    struct BackupSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::ServerStreamingService<super::BackupRequest>
-                    for BackupSvc<T> {
-                        type Response = super::BackupResponse;
-                        type ResponseStream = T::BackupStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::BackupRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::backup(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = BackupSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Admin/Restore" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestoreSvc<T: Admin>(pub Arc<T>);
-                    impl<T: Admin> tonic::server::UnaryService<super::RestoreRequest>
-                    for RestoreSvc<T> {
-                        type Response = super::RestoreResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RestoreRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::restore(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestoreSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Admin/ReleaseLeases" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReleaseLeasesSvc<T: Admin>(pub Arc<T>);
-                    impl<
-                        T: Admin,
-                    > tonic::server::UnaryService<super::ReleaseLeasesRequest>
-                    for ReleaseLeasesSvc<T> {
-                        type Response = super::ReleaseLeasesResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReleaseLeasesRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Admin>::release_leases(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReleaseLeasesSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "NEED_UNSPECIFIED" => Some(Self::Unspecified),
+                "SERVICE" => Some(Self::Service),
+                "ROUTE" => Some(Self::Route),
+                "MIN_READY" => Some(Self::MinReady),
+                "HELD_REQUESTS" => Some(Self::HeldRequests),
+                "JOBS" => Some(Self::Jobs),
+                _ => None,
             }
         }
     }
-    impl<T> Clone for AdminServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "registry.v1.Admin";
-    impl<T> tonic::server::NamedService for AdminServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListAbsentBalancersRequest {}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListAbsentBalancersResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// By id.
+    #[prost(message, repeated, tag = "2")]
+    pub balancers: ::prost::alloc::vec::Vec<AbsentBalancer>,
+}
+/// A balancer that may serve, or start, with an outdated catalog.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AbsentBalancer {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// Whether it is a host's balancer that has stopped gracefully. `ListParticipants` omits those. Otherwise it is lost.
+    #[prost(bool, tag = "3")]
+    pub stopped: bool,
+    /// The catalog revision at which that was recorded. It knows no instance that has first registered later.
+    #[prost(uint64, tag = "4")]
+    pub revision: u64,
+    /// The time since then.
+    #[prost(uint64, tag = "5")]
+    pub absent_ms: u64,
+    /// Whether supervisors keep the old copies that it knows. That ends after a day, and once its host is drained.
+    #[prost(bool, tag = "6")]
+    pub keeps_copies: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListInstancesRequest {
@@ -3486,73 +3091,6 @@ pub struct Budget {
     #[prost(string, repeated, tag = "2")]
     pub ready: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ServiceSettings {
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    /// A guarded drain waits while it would leave fewer instances ready.
-    #[prost(uint32, tag = "2")]
-    pub min_ready: u32,
-    /// Shares of traffic by version, for routes that name the service without a version. Empty means no split.
-    #[prost(btree_map = "string, uint32", tag = "3")]
-    pub traffic: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        u32,
-    >,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct SetServiceSettingsRequest {
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    #[prost(uint32, optional, tag = "2")]
-    pub min_ready: ::core::option::Option<u32>,
-    /// Replaces all shares if it is not empty. The shares are percentages and must add up to 100.
-    #[prost(btree_map = "string, uint32", tag = "3")]
-    pub traffic: ::prost::alloc::collections::BTreeMap<
-        ::prost::alloc::string::String,
-        u32,
-    >,
-    /// Removes all shares.
-    #[prost(bool, tag = "4")]
-    pub clear_traffic: bool,
-    #[prost(string, tag = "5")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "6")]
-    pub why: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetServiceSettingsRequest {
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ServiceSettingsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, optional, tag = "2")]
-    pub settings: ::core::option::Option<ServiceSettings>,
-    /// Increases with every change to the settings of any service. It is independent of the catalog revision.
-    #[prost(uint64, tag = "3")]
-    pub settings_revision: u64,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListServiceSettingsRequest {
-    /// With `wait_ms`, the node waits up to that long (at most 60 s) for a settings revision above `after_revision`, and
-    /// then responds from its local state. Without it, the read is linearizable.
-    #[prost(uint64, tag = "1")]
-    pub after_revision: u64,
-    #[prost(uint32, tag = "2")]
-    pub wait_ms: u32,
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListServiceSettingsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    pub settings: ::prost::alloc::vec::Vec<ServiceSettings>,
-    #[prost(uint64, tag = "3")]
-    pub settings_revision: u64,
-}
 /// Generated client implementations.
 pub mod deploys_client {
     #![allow(
@@ -3800,81 +3338,6 @@ pub mod deploys_client {
             req.extensions_mut().insert(GrpcMethod::new("registry.v1.Deploys", "Drain"));
             self.inner.unary(req, path, codec).await
         }
-        /// Changes the given settings of a service and keeps the others. The service need not have instances.
-        pub async fn set_service_settings(
-            &mut self,
-            request: impl tonic::IntoRequest<super::SetServiceSettingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ServiceSettingsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/registry.v1.Deploys/SetServiceSettings",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("registry.v1.Deploys", "SetServiceSettings"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the settings of a service, or the defaults if it has none. The read is linearizable.
-        pub async fn get_service_settings(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetServiceSettingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ServiceSettingsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/registry.v1.Deploys/GetServiceSettings",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("registry.v1.Deploys", "GetServiceSettings"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the settings of all services that have any, optionally after waiting for a change.
-        pub async fn list_service_settings(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListServiceSettingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListServiceSettingsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/registry.v1.Deploys/ListServiceSettings",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("registry.v1.Deploys", "ListServiceSettings"));
-            self.inner.unary(req, path, codec).await
-        }
         /// Waits until every participant has applied a settings revision.
         pub async fn wait_settings(
             &mut self,
@@ -3902,8 +3365,955 @@ pub mod deploys_client {
         }
     }
 }
-/// Generated server implementations.
-pub mod deploys_server {
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClearAlarmRequest {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClearAlarmResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether the alarm was raised.
+    #[prost(bool, tag = "2")]
+    pub found: bool,
+}
+/// The fields that each `WatchResponse` also has if the watch was opened with the metadata `flux-history`. Decode the
+/// same bytes as both messages.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchHistory {
+    /// The history position of the message. Send it as `flux-history` to resume.
+    #[prost(string, tag = "14")]
+    pub history: ::prost::alloc::string::String,
+    /// Set on a reset if the cluster's history lacks the position that the watch resumed from. The revision of the reset
+    /// may then be lower than the watcher's.
+    #[prost(bool, tag = "15")]
+    pub history_lost: bool,
+}
+/// A machine that has run `registryctl init` or `registryctl join`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Host {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// An IP address.
+    #[prost(string, tag = "2")]
+    pub address: ::prost::alloc::string::String,
+    /// Each is `node`, `balancer`, `services` or `internal`.
+    #[prost(string, repeated, tag = "3")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// 0 without the role `node`.
+    #[prost(uint64, tag = "4")]
+    pub node_id: u64,
+    /// The services that it may install, as names or prefixes such as `shop-*`. Empty means all.
+    #[prost(string, repeated, tag = "5")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The hosts that its services may route, as names or wildcards such as `*.example.com`. Empty means all.
+    #[prost(string, repeated, tag = "6")]
+    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Unix time in milliseconds.
+    #[prost(uint64, tag = "7")]
+    pub joined_at_ms: u64,
+    /// The id of the invitation that it used. Empty for the first host.
+    #[prost(string, tag = "8")]
+    pub invitation: ::prost::alloc::string::String,
+    /// The services for which it has a token.
+    #[prost(string, repeated, tag = "9")]
+    pub installed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The identity that created its invitation, if that is known.
+    #[prost(string, optional, tag = "10")]
+    pub invited_by: ::core::option::Option<::prost::alloc::string::String>,
+}
+/// An invitation without its secret.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Invitation {
+    /// The first 12 digits of the secret's hash.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The roles that a host takes. Empty means `balancer`, `services`, and `node` until the cluster has three.
+    #[prost(string, repeated, tag = "2")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The limits of the role `services`, as in `Host`.
+    #[prost(string, repeated, tag = "3")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// How many hosts may join, and how many have.
+    #[prost(uint32, tag = "5")]
+    pub uses: u32,
+    #[prost(uint32, tag = "6")]
+    pub used: u32,
+    /// Unix time in milliseconds.
+    #[prost(uint64, tag = "7")]
+    pub expires_at_ms: u64,
+    /// The identity that created it.
+    #[prost(string, tag = "8")]
+    pub created_by: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateInvitationRequest {
+    /// The SHA-256 hash of the secret, as 64 hexadecimal digits.
+    #[prost(string, tag = "1")]
+    pub secret_sha256: ::prost::alloc::string::String,
+    /// As in `Invitation`. `services` and `routes` have at most 32 entries each, and 2,048 bytes together. With
+    /// either, `roles` defaults to `services`, and must not have `node`.
+    #[prost(string, repeated, tag = "2")]
+    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "3")]
+    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "4")]
+    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// 1..1000.
+    #[prost(uint32, tag = "5")]
+    pub uses: u32,
+    /// The lifetime in milliseconds, at most one day.
+    #[prost(uint64, tag = "6")]
+    pub ttl_ms: u64,
+    /// The balancers' shared settings, encrypted with a key that the registry never sees. At most 24 KiB.
+    #[prost(bytes = "vec", tag = "7")]
+    pub sealed: ::prost::alloc::vec::Vec<u8>,
+    /// Whether those settings turn automatic certificates on. While they do, an invitation for a balancer needs `sealed`.
+    #[prost(bool, tag = "8")]
+    pub automatic_certificates: bool,
+    #[prost(string, tag = "9")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub why: ::prost::alloc::string::String,
+    /// The host on which the secret was made, if any. Removing that host revokes the invitation.
+    #[prost(string, optional, tag = "11")]
+    pub made_on: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateInvitationResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub invitation: ::core::option::Option<Invitation>,
+    /// The REST URLs of the nodes.
+    #[prost(string, repeated, tag = "3")]
+    pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The SHA-256 hash of the CA's certificate, as 64 hexadecimal digits.
+    #[prost(string, tag = "4")]
+    pub ca_sha256: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeInvitationRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub why: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeInvitationResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether the cluster knows the invitation.
+    #[prost(bool, tag = "2")]
+    pub found: bool,
+}
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListHostsRequest {
+    /// Return only each host's name, address, roles, allowed services and installed services. This needs `read` instead of
+    /// `admin`, or a host's token.
+    #[prost(bool, tag = "1")]
+    pub brief: bool,
+    /// Also ask the leader for the state of each host.
+    #[prost(bool, tag = "2")]
+    pub states: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListHostsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub hosts: ::prost::alloc::vec::Vec<Host>,
+    #[prost(message, repeated, tag = "3")]
+    pub invitations: ::prost::alloc::vec::Vec<Invitation>,
+    /// In the order of `hosts`. Empty unless the request has `states`.
+    #[prost(message, repeated, tag = "4")]
+    pub states: ::prost::alloc::vec::Vec<HostStatus>,
+}
+/// What the leader hears from the node, the balancer and the supervisors of a host.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HostStatus {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(enumeration = "host_status::State", tag = "2")]
+    pub state: i32,
+    /// Names the programs that are silent, as in `its node and its balancer`, or is empty.
+    #[prost(string, tag = "3")]
+    pub silent: ::prost::alloc::string::String,
+    /// The host's address, and those under which its supervisors report.
+    #[prost(string, repeated, tag = "4")]
+    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Whether the host is drained, and the drain or its absence began less than 30 minutes ago.
+    #[prost(bool, tag = "5")]
+    pub may_be_absent: bool,
+}
+/// Nested message and enum types in `HostStatus`.
+pub mod host_status {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        /// The host runs nothing that reports, or the leader is new.
+        Unspecified = 0,
+        Up = 1,
+        /// Some of its programs are silent.
+        Degraded = 2,
+        /// All of them are silent.
+        Down = 3,
+        /// It is drained, and not all of its programs are silent.
+        Drained = 4,
+        /// It is drained, and all of them are silent.
+        Off = 5,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Up => "UP",
+                Self::Degraded => "DEGRADED",
+                Self::Down => "DOWN",
+                Self::Drained => "DRAINED",
+                Self::Off => "OFF",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "UP" => Some(Self::Up),
+                "DEGRADED" => Some(Self::Degraded),
+                "DOWN" => Some(Self::Down),
+                "DRAINED" => Some(Self::Drained),
+                "OFF" => Some(Self::Off),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveHostRequest {
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub why: ::prost::alloc::string::String,
+    /// Do not revoke the invitation that the host has used, or those that were made on it.
+    #[prost(bool, tag = "4")]
+    pub keep_invitations: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveHostResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether a host was removed.
+    #[prost(bool, tag = "2")]
+    pub found: bool,
+    /// The names of the tokens that this call revoked.
+    #[prost(string, repeated, tag = "3")]
+    pub revoked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The ids of the invitations that this call revoked.
+    #[prost(string, repeated, tag = "4")]
+    pub revoked_invitations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddServiceTokenRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The hosts that the token may route, at most 31. `*` stands for any host, and for routes without one.
+    #[prost(string, repeated, tag = "2")]
+    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The SHA-256 hash of the token's secret, as 64 hexadecimal digits.
+    #[prost(string, tag = "3")]
+    pub token_sha256: ::prost::alloc::string::String,
+    /// Further grants for services that the host may install: `read`, or `balance` for one service. A host with limits
+    /// can add `tcp-port:PORT` only if the service has that port.
+    #[prost(string, repeated, tag = "4")]
+    pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AddServiceTokenResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The token's name.
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// All of its grants. A node that ignores the request's `grants` leaves this empty.
+    #[prost(string, repeated, tag = "3")]
+    pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeServiceTokensRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The hash of a token to keep. May be empty.
+    #[prost(string, tag = "2")]
+    pub keep_sha256: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeServiceTokensResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The names of the tokens that this call revoked.
+    #[prost(string, repeated, tag = "2")]
+    pub revoked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JoinHostRequest {
+    /// The part of the invitation that is meant for the registry.
+    #[prost(string, tag = "1")]
+    pub secret: ::prost::alloc::string::String,
+    /// Only check the request and return the host's roles.
+    #[prost(bool, tag = "2")]
+    pub check_only: bool,
+    /// 1..48 letters, digits, `.`, `_` and `-`, starting with a letter or digit.
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
+    /// The IP address at which the other hosts reach this one.
+    #[prost(string, tag = "4")]
+    pub address: ::prost::alloc::string::String,
+    /// The secret of the host's new token.
+    #[prost(string, tag = "5")]
+    pub host_token: ::prost::alloc::string::String,
+    /// The hash of the new token of its balancer.
+    #[prost(string, tag = "6")]
+    pub balancer_token_sha256: ::prost::alloc::string::String,
+    /// The host's clock, as Unix time in milliseconds. It must be within 5 minutes of the node's.
+    #[prost(uint64, tag = "7")]
+    pub now_ms: u64,
+    /// The host whose backup this one restores. The new host gets only the `roles`, `services` and `routes` that both that
+    /// host and the invitation allow. The other fields are ignored.
+    #[prost(message, optional, tag = "8")]
+    pub former: ::core::option::Option<Host>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct JoinHostResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub host: ::core::option::Option<Host>,
+    /// The REST URLs of the nodes.
+    #[prost(string, repeated, tag = "3")]
+    pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The peer URL of the responding node.
+    #[prost(string, tag = "4")]
+    pub peer: ::prost::alloc::string::String,
+    /// The cluster's CA file.
+    #[prost(string, tag = "5")]
+    pub ca_pem: ::prost::alloc::string::String,
+    /// Only for the role `node`: the CA's key and the root token file.
+    #[prost(string, tag = "6")]
+    pub ca_key_pem: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub root_token: ::prost::alloc::string::String,
+    /// Only for the role `balancer`: the invitation's `sealed`.
+    #[prost(bytes = "vec", tag = "8")]
+    pub sealed: ::prost::alloc::vec::Vec<u8>,
+    /// Whether the cluster's balancers serve HTTPS with automatic certificates.
+    #[prost(bool, tag = "9")]
+    pub automatic_certificates: bool,
+    /// The lost hosts with the same name or address, which this call has removed.
+    #[prost(message, repeated, tag = "10")]
+    pub replaced: ::prost::alloc::vec::Vec<Host>,
+    /// The port on which the responding node serves Consul's API at its host's address, or 0.
+    #[prost(uint32, tag = "11")]
+    pub consul_port: u32,
+    /// Whether that node runs the health checks of Consul's clients.
+    #[prost(bool, tag = "12")]
+    pub run_checks: bool,
+    /// Whether the node has applied the request's `former`.
+    #[prost(bool, tag = "13")]
+    pub is_narrowed: bool,
+}
+/// The contents of a node's `seedFile`: the records that a new cluster starts with.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct HostSeed {
+    /// The first host. Its `now_ms` is the time of `registryctl init`.
+    #[prost(message, optional, tag = "1")]
+    pub host: ::core::option::Option<JoinHostRequest>,
+    #[prost(message, optional, tag = "2")]
+    pub invitation: ::core::option::Option<CreateInvitationRequest>,
+    #[prost(message, repeated, tag = "3")]
+    pub services: ::prost::alloc::vec::Vec<AddServiceTokenRequest>,
+    /// The public key for the backups of hosts.
+    #[prost(string, tag = "4")]
+    pub backup_public_key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportBackupRequest {
+    /// A public key in the age format, which the cluster adopts if it has none, or if a backup with it succeeded. Only a host
+    /// with a node may offer one.
+    #[prost(string, tag = "1")]
+    pub public_key: ::prost::alloc::string::String,
+    /// Whether the backup succeeded. If it is absent, no result is recorded.
+    #[prost(bool, optional, tag = "2")]
+    pub succeeded: ::core::option::Option<bool>,
+    /// Adopt `public_key`, and retire the cluster's present key. A retired key is never adopted again.
+    #[prost(bool, tag = "3")]
+    pub rotates: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReportBackupResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The cluster's key. Empty if it has none.
+    #[prost(string, tag = "2")]
+    pub public_key: ::prost::alloc::string::String,
+    /// The last 64 public keys that rotations have retired.
+    #[prost(string, repeated, tag = "3")]
+    pub retired_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The calling host, without `installed`.
+    #[prost(message, optional, tag = "4")]
+    pub host: ::core::option::Option<Host>,
+}
+/// A key and its value.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyEntry {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "2")]
+    pub value: ::prost::alloc::vec::Vec<u8>,
+    /// A number that the registry only stores.
+    #[prost(uint64, tag = "3")]
+    pub flags: u64,
+    #[prost(uint64, tag = "4")]
+    pub create_rev: u64,
+    #[prost(uint64, tag = "5")]
+    pub mod_rev: u64,
+    /// The session that holds the key as a lock.
+    #[prost(string, tag = "6")]
+    pub session: ::prost::alloc::string::String,
+    /// The holder's fencing number.
+    #[prost(uint64, tag = "7")]
+    pub fence: u64,
+    /// The size of the value, also with `keys_only`.
+    #[prost(uint32, tag = "8")]
+    pub value_bytes: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetKeyRequest {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(enumeration = "Consistency", tag = "2")]
+    pub consistency: i32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetKeyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    /// Absent if the key does not exist.
+    #[prost(message, optional, tag = "3")]
+    pub entry: ::core::option::Option<KeyEntry>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListKeysRequest {
+    /// Empty selects all keys.
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    #[prost(enumeration = "Consistency", tag = "2")]
+    pub consistency: i32,
+    /// Omits the values.
+    #[prost(bool, tag = "3")]
+    pub keys_only: bool,
+    /// 0 means 1,000, and more than 10,000 counts as 10,000. A page also ends after about 1 MiB.
+    #[prost(uint32, tag = "4")]
+    pub page_size: u32,
+    /// The `next_page_token` of the previous page.
+    #[prost(string, tag = "5")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListKeysResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub entries: ::prost::alloc::vec::Vec<KeyEntry>,
+    /// Empty on the last page.
+    #[prost(string, tag = "4")]
+    pub next_page_token: ::prost::alloc::string::String,
+    /// The size of the whole store, and this node's limit for it.
+    #[prost(uint64, tag = "5")]
+    pub store_bytes: u64,
+    #[prost(uint64, tag = "6")]
+    pub store_bytes_max: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutKeyRequest {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(bytes = "vec", tag = "2")]
+    pub value: ::prost::alloc::vec::Vec<u8>,
+    #[prost(uint64, tag = "3")]
+    pub flags: u64,
+    /// The `mod_rev` that the key must have. 0 means that it must not exist.
+    #[prost(uint64, optional, tag = "4")]
+    pub expected_revision: ::core::option::Option<u64>,
+    #[prost(string, tag = "5")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub why: ::prost::alloc::string::String,
+    /// With `seq`, makes the request take effect at most once.
+    #[prost(string, tag = "7")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "8")]
+    pub seq: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutKeyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    /// The key's revision. Writing the same value and flags again does not change it.
+    #[prost(uint64, tag = "3")]
+    pub mod_rev: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteKeyRequest {
+    /// Give exactly one of `key`, `prefix` and `all`.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub prefix: ::prost::alloc::string::String,
+    #[prost(bool, tag = "3")]
+    pub all: bool,
+    /// The `mod_rev` that `key` must have.
+    #[prost(uint64, optional, tag = "4")]
+    pub expected_revision: ::core::option::Option<u64>,
+    #[prost(string, tag = "5")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub why: ::prost::alloc::string::String,
+    /// With `seq`, makes the request take effect at most once.
+    #[prost(string, tag = "7")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "8")]
+    pub seq: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteKeyResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    /// The number of keys that were deleted.
+    #[prost(uint64, tag = "3")]
+    pub deleted: u64,
+}
+/// A step of a transaction. A field that its action does not use is an error.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyOperation {
+    /// `get`, `list`, `put`, `put_unless_held`, `delete`, `delete_prefix`, `check_revision` or `check_fence`.
+    #[prost(string, tag = "1")]
+    pub action: ::prost::alloc::string::String,
+    /// The key, or the prefix for `list` and `delete_prefix`. It is never empty.
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// For `put` and `put_unless_held`.
+    #[prost(bytes = "vec", tag = "3")]
+    pub value: ::prost::alloc::vec::Vec<u8>,
+    #[prost(uint64, tag = "4")]
+    pub flags: u64,
+    /// For `check_revision`, and optional for `put`: the `mod_rev` that the key must have, or 0 if it must not exist.
+    #[prost(uint64, optional, tag = "5")]
+    pub expected_revision: ::core::option::Option<u64>,
+    /// For `check_fence`: the key must be held with this fencing number.
+    #[prost(uint64, tag = "6")]
+    pub fence: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub operations: ::prost::alloc::vec::Vec<KeyOperation>,
+    #[prost(string, tag = "2")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub why: ::prost::alloc::string::String,
+    /// With `seq`, makes the request take effect at most once.
+    #[prost(string, tag = "4")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "5")]
+    pub seq: u64,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct TransactResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    #[prost(bool, tag = "3")]
+    pub succeeded: bool,
+    /// After a success, one for each operation.
+    #[prost(message, repeated, tag = "4")]
+    pub results: ::prost::alloc::vec::Vec<KeyOperationResult>,
+    /// Otherwise, the operations that failed.
+    #[prost(message, repeated, tag = "5")]
+    pub failures: ::prost::alloc::vec::Vec<KeyOperationFailure>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct KeyOperationResult {
+    /// What `get` or `list` found.
+    #[prost(message, repeated, tag = "1")]
+    pub entries: ::prost::alloc::vec::Vec<KeyEntry>,
+    /// The key's revision after `put` or a check.
+    #[prost(uint64, tag = "2")]
+    pub mod_rev: u64,
+    /// The number of keys that were deleted.
+    #[prost(uint64, tag = "3")]
+    pub deleted: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyOperationFailure {
+    /// The position of the operation, from 0.
+    #[prost(uint32, tag = "1")]
+    pub index: u32,
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+    /// After a wrong `expected_revision`: the key's `mod_rev`, or 0 if it does not exist.
+    #[prost(uint64, tag = "3")]
+    pub current_revision: u64,
+}
+/// At most 256 of each kind. The registry remembers 32 outcomes for each `client`, so more writes need several.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchKeysRequest {
+    #[prost(message, repeated, tag = "1")]
+    pub gets: ::prost::alloc::vec::Vec<GetKeyRequest>,
+    #[prost(message, repeated, tag = "2")]
+    pub puts: ::prost::alloc::vec::Vec<PutKeyRequest>,
+}
+/// One result for each request, in the same order.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct BatchKeysResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub gets: ::prost::alloc::vec::Vec<BatchKeysResult>,
+    #[prost(message, repeated, tag = "3")]
+    pub puts: ::prost::alloc::vec::Vec<BatchKeysResult>,
+}
+/// The fields of a `GetKeyResponse` or a `PutKeyResponse`, or an error.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BatchKeysResult {
+    #[prost(message, optional, tag = "1")]
+    pub error: ::core::option::Option<CallError>,
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    #[prost(message, optional, tag = "3")]
+    pub entry: ::core::option::Option<KeyEntry>,
+    #[prost(uint64, tag = "4")]
+    pub mod_rev: u64,
+    /// The response had no room for this entry. Read it with `GetKey`.
+    #[prost(bool, tag = "5")]
+    pub omitted: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct WatchKeysRequest {
+    /// Give at most one of `key` and `prefix`. Neither selects all keys.
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub prefix: ::prost::alloc::string::String,
+    /// The `revision` of a read or of the previous response.
+    #[prost(uint64, tag = "3")]
+    pub after_revision: u64,
+    /// The cluster that `after_revision` is from. Empty means this one.
+    #[prost(string, tag = "4")]
+    pub cluster_id: ::prost::alloc::string::String,
+    /// How long to wait for a change. More than 60 s counts as 60 s.
+    #[prost(uint32, tag = "5")]
+    pub wait_ms: u32,
+    /// The `history` of the previous response. If the cluster's history lacks it, the response is `compacted`.
+    #[prost(string, tag = "6")]
+    pub history: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct WatchKeysResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The next `after_revision`.
+    #[prost(uint64, tag = "2")]
+    pub revision: u64,
+    /// Oldest first. The changes of one revision are never split between responses.
+    #[prost(message, repeated, tag = "3")]
+    pub changes: ::prost::alloc::vec::Vec<KeyChange>,
+    /// The changes are not available. Read the keys again, and watch from the revision of that read.
+    #[prost(bool, tag = "4")]
+    pub compacted: bool,
+    /// The history position of `revision`. Empty with `compacted`.
+    #[prost(string, tag = "5")]
+    pub history: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct KeyChange {
+    #[prost(uint64, tag = "1")]
+    pub revision: u64,
+    #[prost(string, tag = "2")]
+    pub key: ::prost::alloc::string::String,
+    /// Absent if the key was deleted.
+    #[prost(message, optional, tag = "3")]
+    pub entry: ::core::option::Option<KeyEntry>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SessionInfo {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub name: ::prost::alloc::string::String,
+    /// The host that the creator named.
+    #[prost(string, tag = "3")]
+    pub host: ::prost::alloc::string::String,
+    /// The name of the creator's token.
+    #[prost(string, tag = "4")]
+    pub owner: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "5")]
+    pub ttl_ms: u32,
+    #[prost(uint32, tag = "6")]
+    pub lock_delay_ms: u32,
+    /// Whether it was created through Consul's API.
+    #[prost(bool, tag = "7")]
+    pub consul: bool,
+    #[prost(uint64, tag = "8")]
+    pub create_rev: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateSessionRequest {
+    /// Shown to operators, like `host`.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub host: ::prost::alloc::string::String,
+    /// From 1 s to 24 h.
+    #[prost(uint32, tag = "3")]
+    pub ttl_ms: u32,
+    /// How long its locks stay unavailable if it expires or another caller ends it, at most 24 h.
+    #[prost(uint32, tag = "4")]
+    pub lock_delay_ms: u32,
+    /// Keeps a key when its lock is released. By default, a key that the lock has created is deleted, unless it has been written since.
+    #[prost(bool, tag = "5")]
+    pub keep_keys: bool,
+    #[prost(string, tag = "6")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "7")]
+    pub why: ::prost::alloc::string::String,
+    /// With `seq`, makes the request take effect at most once.
+    #[prost(string, tag = "8")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "9")]
+    pub seq: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CreateSessionResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub session: ::core::option::Option<SessionInfo>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewSessionRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewSessionResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(uint32, tag = "2")]
+    pub ttl_ms: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndSessionRequest {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// The caller is the holder and has stopped its work, so the locks are free at once. Otherwise they stay unavailable for
+    /// the session's TTL.
+    #[prost(bool, tag = "2")]
+    pub stopped: bool,
+    #[prost(string, tag = "3")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub why: ::prost::alloc::string::String,
+    /// Keeps its locks unavailable for at least this long, at most 24 h.
+    #[prost(uint32, tag = "5")]
+    pub delay_ms: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndSessionResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(bool, tag = "2")]
+    pub found: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSessionsRequest {
+    /// The `next_page_token` of the previous page.
+    #[prost(string, tag = "1")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSessionsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub sessions: ::prost::alloc::vec::Vec<SessionInfo>,
+    /// Empty on the last page.
+    #[prost(string, tag = "3")]
+    pub next_page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcquireLockRequest {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub session: ::prost::alloc::string::String,
+    /// At most 4 KiB. A key that exists keeps its own value, unless the session has `keep_keys`.
+    #[prost(bytes = "vec", tag = "3")]
+    pub value: ::prost::alloc::vec::Vec<u8>,
+    /// How long to wait. More than 60 s counts as 60 s. Unless it is 0, the session joins the lock's queue, and stays there
+    /// after the response until it gets the lock, releases it or ends.
+    #[prost(uint32, tag = "4")]
+    pub wait_ms: u32,
+    #[prost(string, tag = "5")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub why: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AcquireLockResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(bool, tag = "2")]
+    pub acquired: bool,
+    /// Higher than the number of every earlier acquisition.
+    #[prost(uint64, tag = "3")]
+    pub fence: u64,
+    /// Why the lock was not acquired.
+    #[prost(string, tag = "4")]
+    pub reason: ::prost::alloc::string::String,
+    /// The other session that holds it, if any.
+    #[prost(message, optional, tag = "5")]
+    pub holder: ::core::option::Option<SessionInfo>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseLockRequest {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub session: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub why: ::prost::alloc::string::String,
+    /// With `seq`, keeps a delayed copy of the request from releasing a later acquisition.
+    #[prost(string, tag = "5")]
+    pub client: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "6")]
+    pub seq: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ReleaseLockResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether the session held the lock or was waiting for it.
+    #[prost(bool, tag = "2")]
+    pub found: bool,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListLocksRequest {
+    #[prost(string, tag = "1")]
+    pub prefix: ::prost::alloc::string::String,
+    /// The `next_page_token` of the previous page.
+    #[prost(string, tag = "2")]
+    pub page_token: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListLocksResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, repeated, tag = "2")]
+    pub locks: ::prost::alloc::vec::Vec<HeldLock>,
+    /// Empty on the last page.
+    #[prost(string, tag = "3")]
+    pub next_page_token: ::prost::alloc::string::String,
+    /// The full length of the wait after a rebuild or a recovery, while it lasts.
+    #[prost(uint32, tag = "4")]
+    pub recovery_wait_ms: u32,
+    /// The locks that have no holder and cannot be acquired yet. They share the pages with `locks`.
+    #[prost(message, repeated, tag = "5")]
+    pub delayed: ::prost::alloc::vec::Vec<DelayedLock>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeldLock {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub fence: u64,
+    #[prost(message, optional, tag = "3")]
+    pub holder: ::core::option::Option<SessionInfo>,
+    /// The number of sessions in its queue.
+    #[prost(uint32, tag = "4")]
+    pub waiters: u32,
+    /// The names of the first five of them, cut to 64 characters. A session without a name is given by its id.
+    #[prost(string, repeated, tag = "5")]
+    pub waiter_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The Unix time of the acquisition. It is 0 if the node has loaded the lock from a snapshot, which has no times.
+    #[prost(uint64, tag = "6")]
+    pub since_ms: u64,
+}
+/// A lock in the delay that follows the end of its holder's session.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DelayedLock {
+    #[prost(string, tag = "1")]
+    pub key: ::prost::alloc::string::String,
+    /// The full length of the delay.
+    #[prost(uint32, tag = "2")]
+    pub delay_ms: u32,
+    /// As in `HeldLock`.
+    #[prost(uint32, tag = "3")]
+    pub waiters: u32,
+    #[prost(string, repeated, tag = "4")]
+    pub waiter_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The Unix time at which the delay began, or 0 as in `HeldLock`.
+    #[prost(uint64, tag = "5")]
+    pub since_ms: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndLockWaitRequest {
+    #[prost(string, tag = "1")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub why: ::prost::alloc::string::String,
+    /// If set, only the lock delay of this key ends.
+    #[prost(string, tag = "3")]
+    pub key: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndLockWaitResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether there was a wait.
+    #[prost(bool, tag = "2")]
+    pub found: bool,
+}
+/// Generated client implementations.
+pub mod keys_client {
     #![allow(
         unused_variables,
         dead_code,
@@ -3913,131 +4323,70 @@ pub mod deploys_server {
         clippy::double_must_use,
     )]
     use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with DeploysServer.
-    #[async_trait]
-    pub trait Deploys: std::marker::Send + std::marker::Sync + 'static {
-        /// Adds a participant to the replicated roster. Safe to retry. The participant must then use a catalog at
-        /// `header.revision` or later.
-        async fn join(
-            &self,
-            request: tonic::Request<super::JoinRequest>,
-        ) -> std::result::Result<tonic::Response<super::JoinResponse>, tonic::Status>;
-        /// Removes a participant. An unknown id returns OK with `found` set to false.
-        async fn leave(
-            &self,
-            request: tonic::Request<super::LeaveRequest>,
-        ) -> std::result::Result<tonic::Response<super::LeaveResponse>, tonic::Status>;
-        /// Reports a participant's state. Send it after every change, and at least once a second.
-        async fn acknowledge(
-            &self,
-            request: tonic::Request<super::AcknowledgeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::AcknowledgeResponse>,
-            tonic::Status,
-        >;
-        /// Lists the roster as the leader sees it.
-        async fn list_participants(
-            &self,
-            request: tonic::Request<super::ListParticipantsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListParticipantsResponse>,
-            tonic::Status,
-        >;
-        /// Waits until an instance is in rotation at every participant. Fails with NOT_FOUND if the id is not registered.
-        async fn wait_ready(
-            &self,
-            request: tonic::Request<super::WaitReadyRequest>,
-        ) -> std::result::Result<tonic::Response<super::BarrierResponse>, tonic::Status>;
-        /// Sets an instance to DRAINING once its service's `min_ready` allows it, then waits until no participant has or will
-        /// have a request for it. An instance that is already draining or in maintenance keeps its status, so the call can be
-        /// repeated. The drain lasts at least the service's `min_drain_ms`. Fails with NOT_FOUND if the id is not registered.
-        async fn drain(
-            &self,
-            request: tonic::Request<super::DrainRequest>,
-        ) -> std::result::Result<tonic::Response<super::BarrierResponse>, tonic::Status>;
-        /// Changes the given settings of a service and keeps the others. The service need not have instances.
-        async fn set_service_settings(
-            &self,
-            request: tonic::Request<super::SetServiceSettingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ServiceSettingsResponse>,
-            tonic::Status,
-        >;
-        /// Returns the settings of a service, or the defaults if it has none. The read is linearizable.
-        async fn get_service_settings(
-            &self,
-            request: tonic::Request<super::GetServiceSettingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ServiceSettingsResponse>,
-            tonic::Status,
-        >;
-        /// Returns the settings of all services that have any, optionally after waiting for a change.
-        async fn list_service_settings(
-            &self,
-            request: tonic::Request<super::ListServiceSettingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListServiceSettingsResponse>,
-            tonic::Status,
-        >;
-        /// Waits until every participant has applied a settings revision.
-        async fn wait_settings(
-            &self,
-            request: tonic::Request<super::WaitSettingsRequest>,
-        ) -> std::result::Result<tonic::Response<super::BarrierResponse>, tonic::Status>;
+    use tonic::codegen::http::Uri;
+    /// A linearizable key-value store. It has its own revision, which is not the one in the response header.
+    #[derive(Debug, Clone)]
+    pub struct KeysClient<T> {
+        inner: tonic::client::Grpc<T>,
     }
-    /// Tracks which instances the balancers send requests to, so that a deploy can wait for facts instead of sleeping.
-    ///
-    /// Every node accepts every call. A barrier that times out is a successful call with the outcome TIMED_OUT.
-    ///
-    /// REST routes:
-    ///
-    ///   Join                 PUT    /v1/balancers/{id}
-    ///   Leave                DELETE /v1/balancers/{id}
-    ///   Acknowledge          POST   /v1/balancers/{id}/acknowledge
-    ///   ListParticipants     GET    /v1/balancers
-    ///   WaitReady            POST   /v1/instances/{id}/wait
-    ///   Drain                POST   /v1/instances/{id}/drain
-    ///   WaitSettings         POST   /v1/settings/wait
-    #[derive(Debug)]
-    pub struct DeploysServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> DeploysServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
+    impl KeysClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
         }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
+    }
+    impl<T> KeysClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
         }
         pub fn with_interceptor<F>(
             inner: T,
             interceptor: F,
-        ) -> InterceptedService<Self, F>
+        ) -> KeysClient<InterceptedService<T, F>>
         where
             F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
         {
-            InterceptedService::new(Self::new(inner), interceptor)
+            KeysClient::new(InterceptedService::new(inner, interceptor))
         }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
         #[must_use]
         pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
             self
         }
         /// Limits the maximum size of a decoded message.
@@ -4045,7 +4394,7 @@ pub mod deploys_server {
         /// Default: `4MB`
         #[must_use]
         pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
+            self.inner = self.inner.max_decoding_message_size(limit);
             self
         }
         /// Limits the maximum size of an encoded message.
@@ -4053,635 +4402,281 @@ pub mod deploys_server {
         /// Default: `usize::MAX`
         #[must_use]
         pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
+            self.inner = self.inner.max_encoding_message_size(limit);
             self
         }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for DeploysServer<T>
-    where
-        T: Deploys,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
+        /// Reads one key.
+        pub async fn get_key(
             &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
+            request: impl tonic::IntoRequest<super::GetKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::GetKeyResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/registry.v1.Keys/GetKey");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("registry.v1.Keys", "GetKey"));
+            self.inner.unary(req, path, codec).await
         }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/registry.v1.Deploys/Join" => {
-                    #[allow(non_camel_case_types)]
-                    struct JoinSvc<T: Deploys>(pub Arc<T>);
-                    impl<T: Deploys> tonic::server::UnaryService<super::JoinRequest>
-                    for JoinSvc<T> {
-                        type Response = super::JoinResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::JoinRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deploys>::join(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = JoinSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Deploys/Leave" => {
-                    #[allow(non_camel_case_types)]
-                    struct LeaveSvc<T: Deploys>(pub Arc<T>);
-                    impl<T: Deploys> tonic::server::UnaryService<super::LeaveRequest>
-                    for LeaveSvc<T> {
-                        type Response = super::LeaveResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::LeaveRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deploys>::leave(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = LeaveSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Deploys/Acknowledge" => {
-                    #[allow(non_camel_case_types)]
-                    struct AcknowledgeSvc<T: Deploys>(pub Arc<T>);
-                    impl<
-                        T: Deploys,
-                    > tonic::server::UnaryService<super::AcknowledgeRequest>
-                    for AcknowledgeSvc<T> {
-                        type Response = super::AcknowledgeResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AcknowledgeRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deploys>::acknowledge(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AcknowledgeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Deploys/ListParticipants" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListParticipantsSvc<T: Deploys>(pub Arc<T>);
-                    impl<
-                        T: Deploys,
-                    > tonic::server::UnaryService<super::ListParticipantsRequest>
-                    for ListParticipantsSvc<T> {
-                        type Response = super::ListParticipantsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListParticipantsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deploys>::list_participants(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListParticipantsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Deploys/WaitReady" => {
-                    #[allow(non_camel_case_types)]
-                    struct WaitReadySvc<T: Deploys>(pub Arc<T>);
-                    impl<T: Deploys> tonic::server::UnaryService<super::WaitReadyRequest>
-                    for WaitReadySvc<T> {
-                        type Response = super::BarrierResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WaitReadyRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deploys>::wait_ready(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WaitReadySvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Deploys/Drain" => {
-                    #[allow(non_camel_case_types)]
-                    struct DrainSvc<T: Deploys>(pub Arc<T>);
-                    impl<T: Deploys> tonic::server::UnaryService<super::DrainRequest>
-                    for DrainSvc<T> {
-                        type Response = super::BarrierResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DrainRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deploys>::drain(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DrainSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Deploys/SetServiceSettings" => {
-                    #[allow(non_camel_case_types)]
-                    struct SetServiceSettingsSvc<T: Deploys>(pub Arc<T>);
-                    impl<
-                        T: Deploys,
-                    > tonic::server::UnaryService<super::SetServiceSettingsRequest>
-                    for SetServiceSettingsSvc<T> {
-                        type Response = super::ServiceSettingsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::SetServiceSettingsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deploys>::set_service_settings(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = SetServiceSettingsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Deploys/GetServiceSettings" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetServiceSettingsSvc<T: Deploys>(pub Arc<T>);
-                    impl<
-                        T: Deploys,
-                    > tonic::server::UnaryService<super::GetServiceSettingsRequest>
-                    for GetServiceSettingsSvc<T> {
-                        type Response = super::ServiceSettingsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetServiceSettingsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deploys>::get_service_settings(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetServiceSettingsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Deploys/ListServiceSettings" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListServiceSettingsSvc<T: Deploys>(pub Arc<T>);
-                    impl<
-                        T: Deploys,
-                    > tonic::server::UnaryService<super::ListServiceSettingsRequest>
-                    for ListServiceSettingsSvc<T> {
-                        type Response = super::ListServiceSettingsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListServiceSettingsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deploys>::list_service_settings(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListServiceSettingsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Deploys/WaitSettings" => {
-                    #[allow(non_camel_case_types)]
-                    struct WaitSettingsSvc<T: Deploys>(pub Arc<T>);
-                    impl<
-                        T: Deploys,
-                    > tonic::server::UnaryService<super::WaitSettingsRequest>
-                    for WaitSettingsSvc<T> {
-                        type Response = super::BarrierResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WaitSettingsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Deploys>::wait_settings(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WaitSettingsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
+        /// Lists the keys with a prefix that the caller may read, in byte order. All pages have the same revision. Fails with
+        /// COMPACTED if that revision is no longer available: start again.
+        pub async fn list_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Keys/ListKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("registry.v1.Keys", "ListKeys"));
+            self.inner.unary(req, path, codec).await
         }
-    }
-    impl<T> Clone for DeploysServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
+        /// Writes one key. Fails with PRECONDITION if it does not have `expected_revision`.
+        pub async fn put_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutKeyRequest>,
+        ) -> std::result::Result<tonic::Response<super::PutKeyResponse>, tonic::Status> {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static("/registry.v1.Keys/PutKey");
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("registry.v1.Keys", "PutKey"));
+            self.inner.unary(req, path, codec).await
         }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "registry.v1.Deploys";
-    impl<T> tonic::server::NamedService for DeploysServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
+        /// Deletes one key, or all with a prefix. Fails with PRECONDITION if the key does not have `expected_revision`.
+        pub async fn delete_key(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteKeyRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteKeyResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Keys/DeleteKey",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Keys", "DeleteKey"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Runs operations in order, at one revision. If one fails, none takes effect.
+        pub async fn transact(
+            &mut self,
+            request: impl tonic::IntoRequest<super::TransactRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::TransactResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Keys/Transact",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut().insert(GrpcMethod::new("registry.v1.Keys", "Transact"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Runs independent reads and writes concurrently, which costs less than a call for each.
+        pub async fn batch_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::BatchKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::BatchKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Keys/BatchKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Keys", "BatchKeys"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Returns the changes after a revision, and waits if there are none.
+        pub async fn watch_keys(
+            &mut self,
+            request: impl tonic::IntoRequest<super::WatchKeysRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::WatchKeysResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/registry.v1.Keys/WatchKeys",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("registry.v1.Keys", "WatchKeys"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
-/// A token without its secret.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TokenInfo {
+pub struct ListLogSourcesRequest {
     #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// Each is `read`, `register`, `balance`, `operate`, `deploy`, `logs` or `admin`, optionally followed by
-    /// `:service` or `:prefix*`; or `kv-read` or `kv-write`, optionally followed by `:prefix`.
-    #[prost(string, repeated, tag = "2")]
-    pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Unix time in milliseconds.
-    #[prost(uint64, tag = "3")]
-    pub created_at_ms: u64,
-    /// Unix time in milliseconds. 0 if the token does not expire.
-    #[prost(uint64, tag = "4")]
-    pub expires_at_ms: u64,
-    /// The authenticated identity that created the token.
-    #[prost(string, tag = "5")]
-    pub created_by: ::prost::alloc::string::String,
+    pub service: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CreateTokenRequest {
-    /// 1..64 letters, digits, `.`, `_` and `-`, starting with a letter or digit. `root`, `anonymous` and `registry` are
-    /// reserved.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// 1..32 grants, such as `register:web` or `read:shop-*`.
-    #[prost(string, repeated, tag = "2")]
-    pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The token's lifetime in milliseconds, at most 100 years. 0 means that it does not expire.
-    #[prost(uint64, tag = "3")]
-    pub ttl_ms: u64,
-    /// The actor (`by`) and reason (`why`) to record with the change.
-    #[prost(string, tag = "4")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "5")]
-    pub why: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-#[prost(skip_debug)]
-pub struct CreateTokenResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The secret. The registry stores only its SHA-256 hash.
-    #[prost(string, tag = "2")]
-    pub token: ::prost::alloc::string::String,
-    #[prost(message, optional, tag = "3")]
-    pub info: ::core::option::Option<TokenInfo>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListTokensRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListTokensResponse {
+pub struct ListLogSourcesResponse {
     #[prost(message, optional, tag = "1")]
     pub header: ::core::option::Option<ResponseHeader>,
     #[prost(message, repeated, tag = "2")]
-    pub tokens: ::prost::alloc::vec::Vec<TokenInfo>,
+    pub sources: ::prost::alloc::vec::Vec<LogSource>,
 }
+/// A supervisor.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RevokeTokenRequest {
+pub struct LogSource {
+    /// Unique to the process.
     #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
+    pub id: ::prost::alloc::string::String,
+    /// The host of its placement.
     #[prost(string, tag = "2")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub why: ::prost::alloc::string::String,
+    pub host: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RevokeTokenResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Whether a token was revoked.
-    #[prost(bool, tag = "2")]
-    pub found: bool,
-}
-/// A token as a backup stores it.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StoredToken {
-    #[prost(message, optional, tag = "1")]
-    pub info: ::core::option::Option<TokenInfo>,
-    /// The SHA-256 hash of the secret, as 64 hexadecimal digits.
+pub struct ReadLogsRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The id of the source.
     #[prost(string, tag = "2")]
-    pub sha256: ::prost::alloc::string::String,
-}
-/// A frame of a backup file.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct BackupTokens {
-    #[prost(message, repeated, tag = "1")]
-    pub tokens: ::prost::alloc::vec::Vec<StoredToken>,
+    pub id: ::prost::alloc::string::String,
+    /// The `next` of the previous page, or 0 for the oldest output.
+    #[prost(uint64, tag = "3")]
+    pub position: u64,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RestoreTokensRequest {
-    /// At most 256 per request.
+pub struct ReadLogsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Absent if the source is unknown, or has not responded within 4.5 s.
+    #[prost(message, optional, tag = "2")]
+    pub page: ::core::option::Option<LogPage>,
+}
+/// A part of a source's output. A position counts the bytes that the source has recorded.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogPage {
+    /// Oldest first.
     #[prost(message, repeated, tag = "1")]
-    pub tokens: ::prost::alloc::vec::Vec<StoredToken>,
+    pub entries: ::prost::alloc::vec::Vec<LogEntry>,
+    /// The position after this page.
+    #[prost(uint64, tag = "2")]
+    pub next: u64,
+    /// The position after the newest output.
+    #[prost(uint64, tag = "3")]
+    pub end: u64,
 }
+/// Lines that one copy printed at the same time.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RestoreTokensResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The number of tokens that the cluster now has as in the backup, including those that it already had.
-    #[prost(uint32, tag = "2")]
-    pub restored: u32,
-    /// The names that were skipped because the cluster has another token of that name.
-    #[prost(string, repeated, tag = "3")]
-    pub kept: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The names that were skipped because this cluster has revoked the token.
-    #[prost(string, repeated, tag = "4")]
-    pub revoked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WhoAmIRequest {}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WhoAmIResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Whether the responding node checks tokens. If it does not, every caller has the grant `admin`.
-    #[prost(bool, tag = "2")]
-    pub authentication_enabled: bool,
-    /// The token's name, `root` or `anonymous`. Empty if authentication is off.
+pub struct LogEntry {
+    #[prost(uint64, tag = "1")]
+    pub position: u64,
+    /// Unix time by the host's clock.
+    #[prost(uint64, tag = "2")]
+    pub at_ms: u64,
+    /// The instance id, the name of a worker, `before-deploy`, or `registryctl` for the supervisor's messages.
     #[prost(string, tag = "3")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(string, repeated, tag = "4")]
-    pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// When the caller's token expires, as Unix time in milliseconds. 0 if it does not.
-    #[prost(uint64, tag = "5")]
-    pub expires_at_ms: u64,
+    pub copy: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub version: ::prost::alloc::string::String,
+    /// Line feeds separate the lines. Secrets are masked.
+    #[prost(string, tag = "5")]
+    pub text: ::prost::alloc::string::String,
+    /// The output before this entry that the source no longer has.
+    #[prost(uint64, tag = "6")]
+    pub lost_bytes: u64,
+    /// Whether the copy has yet to end this line. A later page has it again.
+    #[prost(bool, tag = "7")]
+    pub unfinished: bool,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServeLogsRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The fields of the caller's `LogSource`.
+    #[prost(string, tag = "2")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub host: ::prost::alloc::string::String,
+    /// The query that `page` responds to.
+    #[prost(uint64, tag = "4")]
+    pub query_id: u64,
+    #[prost(message, optional, tag = "5")]
+    pub page: ::core::option::Option<LogPage>,
+    /// How long to wait for a query. More than 5 s counts as 5 s.
+    #[prost(uint32, tag = "6")]
+    pub wait_ms: u32,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServeLogsResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// 0 if no reader is waiting.
+    #[prost(uint64, tag = "2")]
+    pub query_id: u64,
+    /// Where the page must start.
+    #[prost(uint64, tag = "3")]
+    pub position: u64,
+    /// The most text that it may have.
+    #[prost(uint32, tag = "4")]
+    pub bytes_max: u32,
 }
 /// The state of an instance at one participant.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5358,1517 +5353,7 @@ pub mod overview_client {
         }
     }
 }
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListLossesRequest {
-    /// Empty means all readable services.
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    /// The addresses of the instances and workers that would stop. At most 256.
-    #[prost(string, repeated, tag = "2")]
-    pub hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListLossesResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The readable ones among the first 5,000.
-    #[prost(message, repeated, tag = "2")]
-    pub losses: ::prost::alloc::vec::Vec<Loss>,
-}
-/// A need that those hosts serve, and that the ready instances elsewhere do not meet.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Loss {
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    #[prost(enumeration = "loss::Need", tag = "2")]
-    pub need: i32,
-    /// Whether an instance elsewhere may serve it, although the balancers do not all confirm that.
-    #[prost(bool, tag = "3")]
-    pub uncertain: bool,
-    /// Names the need and the cause, as in `the TCP port 5432 would have no ready instance with the tag primary`.
-    #[prost(string, tag = "4")]
-    pub problem: ::prost::alloc::string::String,
-}
-/// Nested message and enum types in `Loss`.
-pub mod loss {
-    #[non_exhaustive]
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum Need {
-        Unspecified = 0,
-        /// The service as a whole.
-        Service = 1,
-        /// A route, an internal name or a TCP port.
-        Route = 2,
-        /// The setting `min_ready`.
-        MinReady = 3,
-        /// The requests that a deploy holds until it has replaced the copies.
-        HeldRequests = 4,
-        /// The jobs of a service that has only workers.
-        Jobs = 5,
-    }
-    impl Need {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "NEED_UNSPECIFIED",
-                Self::Service => "SERVICE",
-                Self::Route => "ROUTE",
-                Self::MinReady => "MIN_READY",
-                Self::HeldRequests => "HELD_REQUESTS",
-                Self::Jobs => "JOBS",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "NEED_UNSPECIFIED" => Some(Self::Unspecified),
-                "SERVICE" => Some(Self::Service),
-                "ROUTE" => Some(Self::Route),
-                "MIN_READY" => Some(Self::MinReady),
-                "HELD_REQUESTS" => Some(Self::HeldRequests),
-                "JOBS" => Some(Self::Jobs),
-                _ => None,
-            }
-        }
-    }
-}
-#[non_exhaustive]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListAbsentBalancersRequest {}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListAbsentBalancersResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// By id.
-    #[prost(message, repeated, tag = "2")]
-    pub balancers: ::prost::alloc::vec::Vec<AbsentBalancer>,
-}
-/// A balancer that may serve, or start, with an outdated catalog.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AbsentBalancer {
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub name: ::prost::alloc::string::String,
-    /// Whether it is a host's balancer that has stopped gracefully. `ListParticipants` omits those. Otherwise it is lost.
-    #[prost(bool, tag = "3")]
-    pub stopped: bool,
-    /// The catalog revision at which that was recorded. It knows no instance that has first registered later.
-    #[prost(uint64, tag = "4")]
-    pub revision: u64,
-    /// The time since then.
-    #[prost(uint64, tag = "5")]
-    pub absent_ms: u64,
-    /// Whether supervisors keep the old copies that it knows. That ends after a day, and once its host is drained.
-    #[prost(bool, tag = "6")]
-    pub keeps_copies: bool,
-}
-#[non_exhaustive]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ClearAlarmRequest {}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ClearAlarmResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Whether the alarm was raised.
-    #[prost(bool, tag = "2")]
-    pub found: bool,
-}
-/// The fields that each `WatchResponse` also has if the watch was opened with the metadata `flux-history`. Decode the
-/// same bytes as both messages.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WatchHistory {
-    /// The history position of the message. Send it as `flux-history` to resume.
-    #[prost(string, tag = "14")]
-    pub history: ::prost::alloc::string::String,
-    /// Set on a reset if the cluster's history lacks the position that the watch resumed from. The revision of the reset
-    /// may then be lower than the watcher's.
-    #[prost(bool, tag = "15")]
-    pub history_lost: bool,
-}
-/// A machine that has run `registryctl init` or `registryctl join`.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Host {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    /// An IP address.
-    #[prost(string, tag = "2")]
-    pub address: ::prost::alloc::string::String,
-    /// Each is `node`, `balancer`, `services` or `internal`.
-    #[prost(string, repeated, tag = "3")]
-    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// 0 without the role `node`.
-    #[prost(uint64, tag = "4")]
-    pub node_id: u64,
-    /// The services that it may install, as names or prefixes such as `shop-*`. Empty means all.
-    #[prost(string, repeated, tag = "5")]
-    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The hosts that its services may route, as names or wildcards such as `*.example.com`. Empty means all.
-    #[prost(string, repeated, tag = "6")]
-    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Unix time in milliseconds.
-    #[prost(uint64, tag = "7")]
-    pub joined_at_ms: u64,
-    /// The id of the invitation that it used. Empty for the first host.
-    #[prost(string, tag = "8")]
-    pub invitation: ::prost::alloc::string::String,
-    /// The services for which it has a token.
-    #[prost(string, repeated, tag = "9")]
-    pub installed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The identity that created its invitation, if that is known.
-    #[prost(string, optional, tag = "10")]
-    pub invited_by: ::core::option::Option<::prost::alloc::string::String>,
-}
-/// An invitation without its secret.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Invitation {
-    /// The first 12 digits of the secret's hash.
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    /// The roles that a host takes. Empty means `balancer`, `services`, and `node` until the cluster has three.
-    #[prost(string, repeated, tag = "2")]
-    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The limits of the role `services`, as in `Host`.
-    #[prost(string, repeated, tag = "3")]
-    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(string, repeated, tag = "4")]
-    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// How many hosts may join, and how many have.
-    #[prost(uint32, tag = "5")]
-    pub uses: u32,
-    #[prost(uint32, tag = "6")]
-    pub used: u32,
-    /// Unix time in milliseconds.
-    #[prost(uint64, tag = "7")]
-    pub expires_at_ms: u64,
-    /// The identity that created it.
-    #[prost(string, tag = "8")]
-    pub created_by: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CreateInvitationRequest {
-    /// The SHA-256 hash of the secret, as 64 hexadecimal digits.
-    #[prost(string, tag = "1")]
-    pub secret_sha256: ::prost::alloc::string::String,
-    /// As in `Invitation`. `services` and `routes` have at most 32 entries each, and 2,048 bytes together. With
-    /// either, `roles` defaults to `services`, and must not have `node`.
-    #[prost(string, repeated, tag = "2")]
-    pub roles: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(string, repeated, tag = "3")]
-    pub services: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    #[prost(string, repeated, tag = "4")]
-    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// 1..1000.
-    #[prost(uint32, tag = "5")]
-    pub uses: u32,
-    /// The lifetime in milliseconds, at most one day.
-    #[prost(uint64, tag = "6")]
-    pub ttl_ms: u64,
-    /// The balancers' shared settings, encrypted with a key that the registry never sees. At most 24 KiB.
-    #[prost(bytes = "vec", tag = "7")]
-    pub sealed: ::prost::alloc::vec::Vec<u8>,
-    /// Whether those settings turn automatic certificates on. While they do, an invitation for a balancer needs `sealed`.
-    #[prost(bool, tag = "8")]
-    pub automatic_certificates: bool,
-    #[prost(string, tag = "9")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "10")]
-    pub why: ::prost::alloc::string::String,
-    /// The host on which the secret was made, if any. Removing that host revokes the invitation.
-    #[prost(string, optional, tag = "11")]
-    pub made_on: ::core::option::Option<::prost::alloc::string::String>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CreateInvitationResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, optional, tag = "2")]
-    pub invitation: ::core::option::Option<Invitation>,
-    /// The REST URLs of the nodes.
-    #[prost(string, repeated, tag = "3")]
-    pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The SHA-256 hash of the CA's certificate, as 64 hexadecimal digits.
-    #[prost(string, tag = "4")]
-    pub ca_sha256: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RevokeInvitationRequest {
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub why: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RevokeInvitationResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Whether the cluster knows the invitation.
-    #[prost(bool, tag = "2")]
-    pub found: bool,
-}
-#[non_exhaustive]
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListHostsRequest {
-    /// Return only each host's name, address, roles, allowed services and installed services. This needs `read` instead of
-    /// `admin`, or a host's token.
-    #[prost(bool, tag = "1")]
-    pub brief: bool,
-    /// Also ask the leader for the state of each host.
-    #[prost(bool, tag = "2")]
-    pub states: bool,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListHostsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    pub hosts: ::prost::alloc::vec::Vec<Host>,
-    #[prost(message, repeated, tag = "3")]
-    pub invitations: ::prost::alloc::vec::Vec<Invitation>,
-    /// In the order of `hosts`. Empty unless the request has `states`.
-    #[prost(message, repeated, tag = "4")]
-    pub states: ::prost::alloc::vec::Vec<HostStatus>,
-}
-/// What the leader hears from the node, the balancer and the supervisors of a host.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HostStatus {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(enumeration = "host_status::State", tag = "2")]
-    pub state: i32,
-    /// Names the programs that are silent, as in `its node and its balancer`, or is empty.
-    #[prost(string, tag = "3")]
-    pub silent: ::prost::alloc::string::String,
-    /// The host's address, and those under which its supervisors report.
-    #[prost(string, repeated, tag = "4")]
-    pub addresses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Whether the host is drained, and the drain or its absence began less than 30 minutes ago.
-    #[prost(bool, tag = "5")]
-    pub may_be_absent: bool,
-}
-/// Nested message and enum types in `HostStatus`.
-pub mod host_status {
-    #[non_exhaustive]
-    #[derive(
-        Clone,
-        Copy,
-        Debug,
-        PartialEq,
-        Eq,
-        Hash,
-        PartialOrd,
-        Ord,
-        ::prost::Enumeration
-    )]
-    #[repr(i32)]
-    pub enum State {
-        /// The host runs nothing that reports, or the leader is new.
-        Unspecified = 0,
-        Up = 1,
-        /// Some of its programs are silent.
-        Degraded = 2,
-        /// All of them are silent.
-        Down = 3,
-        /// It is drained, and not all of its programs are silent.
-        Drained = 4,
-        /// It is drained, and all of them are silent.
-        Off = 5,
-    }
-    impl State {
-        /// String value of the enum field names used in the ProtoBuf definition.
-        ///
-        /// The values are not transformed in any way and thus are considered stable
-        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-        pub fn as_str_name(&self) -> &'static str {
-            match self {
-                Self::Unspecified => "STATE_UNSPECIFIED",
-                Self::Up => "UP",
-                Self::Degraded => "DEGRADED",
-                Self::Down => "DOWN",
-                Self::Drained => "DRAINED",
-                Self::Off => "OFF",
-            }
-        }
-        /// Creates an enum from field names used in the ProtoBuf definition.
-        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-            match value {
-                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
-                "UP" => Some(Self::Up),
-                "DEGRADED" => Some(Self::Degraded),
-                "DOWN" => Some(Self::Down),
-                "DRAINED" => Some(Self::Drained),
-                "OFF" => Some(Self::Off),
-                _ => None,
-            }
-        }
-    }
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveHostRequest {
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub why: ::prost::alloc::string::String,
-    /// Do not revoke the invitation that the host has used, or those that were made on it.
-    #[prost(bool, tag = "4")]
-    pub keep_invitations: bool,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveHostResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Whether a host was removed.
-    #[prost(bool, tag = "2")]
-    pub found: bool,
-    /// The names of the tokens that this call revoked.
-    #[prost(string, repeated, tag = "3")]
-    pub revoked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The ids of the invitations that this call revoked.
-    #[prost(string, repeated, tag = "4")]
-    pub revoked_invitations: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AddServiceTokenRequest {
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    /// The hosts that the token may route, at most 31. `*` stands for any host, and for routes without one.
-    #[prost(string, repeated, tag = "2")]
-    pub routes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The SHA-256 hash of the token's secret, as 64 hexadecimal digits.
-    #[prost(string, tag = "3")]
-    pub token_sha256: ::prost::alloc::string::String,
-    /// Further grants for services that the host may install: `read`, or `balance` for one service. A host with limits
-    /// can add `tcp-port:PORT` only if the service has that port.
-    #[prost(string, repeated, tag = "4")]
-    pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AddServiceTokenResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The token's name.
-    #[prost(string, tag = "2")]
-    pub name: ::prost::alloc::string::String,
-    /// All of its grants. A node that ignores the request's `grants` leaves this empty.
-    #[prost(string, repeated, tag = "3")]
-    pub grants: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RevokeServiceTokensRequest {
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    /// The hash of a token to keep. May be empty.
-    #[prost(string, tag = "2")]
-    pub keep_sha256: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RevokeServiceTokensResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The names of the tokens that this call revoked.
-    #[prost(string, repeated, tag = "2")]
-    pub revoked: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct JoinHostRequest {
-    /// The part of the invitation that is meant for the registry.
-    #[prost(string, tag = "1")]
-    pub secret: ::prost::alloc::string::String,
-    /// Only check the request and return the host's roles.
-    #[prost(bool, tag = "2")]
-    pub check_only: bool,
-    /// 1..48 letters, digits, `.`, `_` and `-`, starting with a letter or digit.
-    #[prost(string, tag = "3")]
-    pub name: ::prost::alloc::string::String,
-    /// The IP address at which the other hosts reach this one.
-    #[prost(string, tag = "4")]
-    pub address: ::prost::alloc::string::String,
-    /// The secret of the host's new token.
-    #[prost(string, tag = "5")]
-    pub host_token: ::prost::alloc::string::String,
-    /// The hash of the new token of its balancer.
-    #[prost(string, tag = "6")]
-    pub balancer_token_sha256: ::prost::alloc::string::String,
-    /// The host's clock, as Unix time in milliseconds. It must be within 5 minutes of the node's.
-    #[prost(uint64, tag = "7")]
-    pub now_ms: u64,
-    /// The host whose backup this one restores. The new host gets only the `roles`, `services` and `routes` that both that
-    /// host and the invitation allow. The other fields are ignored.
-    #[prost(message, optional, tag = "8")]
-    pub former: ::core::option::Option<Host>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct JoinHostResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, optional, tag = "2")]
-    pub host: ::core::option::Option<Host>,
-    /// The REST URLs of the nodes.
-    #[prost(string, repeated, tag = "3")]
-    pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The peer URL of the responding node.
-    #[prost(string, tag = "4")]
-    pub peer: ::prost::alloc::string::String,
-    /// The cluster's CA file.
-    #[prost(string, tag = "5")]
-    pub ca_pem: ::prost::alloc::string::String,
-    /// Only for the role `node`: the CA's key and the root token file.
-    #[prost(string, tag = "6")]
-    pub ca_key_pem: ::prost::alloc::string::String,
-    #[prost(string, tag = "7")]
-    pub root_token: ::prost::alloc::string::String,
-    /// Only for the role `balancer`: the invitation's `sealed`.
-    #[prost(bytes = "vec", tag = "8")]
-    pub sealed: ::prost::alloc::vec::Vec<u8>,
-    /// Whether the cluster's balancers serve HTTPS with automatic certificates.
-    #[prost(bool, tag = "9")]
-    pub automatic_certificates: bool,
-    /// The lost hosts with the same name or address, which this call has removed.
-    #[prost(message, repeated, tag = "10")]
-    pub replaced: ::prost::alloc::vec::Vec<Host>,
-    /// The port on which the responding node serves Consul's API at its host's address, or 0.
-    #[prost(uint32, tag = "11")]
-    pub consul_port: u32,
-    /// Whether that node runs the health checks of Consul's clients.
-    #[prost(bool, tag = "12")]
-    pub run_checks: bool,
-    /// Whether the node has applied the request's `former`.
-    #[prost(bool, tag = "13")]
-    pub is_narrowed: bool,
-}
-/// The contents of a node's `seedFile`: the records that a new cluster starts with.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct HostSeed {
-    /// The first host. Its `now_ms` is the time of `registryctl init`.
-    #[prost(message, optional, tag = "1")]
-    pub host: ::core::option::Option<JoinHostRequest>,
-    #[prost(message, optional, tag = "2")]
-    pub invitation: ::core::option::Option<CreateInvitationRequest>,
-    #[prost(message, repeated, tag = "3")]
-    pub services: ::prost::alloc::vec::Vec<AddServiceTokenRequest>,
-    /// The public key for the backups of hosts.
-    #[prost(string, tag = "4")]
-    pub backup_public_key: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReportBackupRequest {
-    /// A public key in the age format, which the cluster adopts if it has none, or if a backup with it succeeded. Only a host
-    /// with a node may offer one.
-    #[prost(string, tag = "1")]
-    pub public_key: ::prost::alloc::string::String,
-    /// Whether the backup succeeded. If it is absent, no result is recorded.
-    #[prost(bool, optional, tag = "2")]
-    pub succeeded: ::core::option::Option<bool>,
-    /// Adopt `public_key`, and retire the cluster's present key. A retired key is never adopted again.
-    #[prost(bool, tag = "3")]
-    pub rotates: bool,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReportBackupResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The cluster's key. Empty if it has none.
-    #[prost(string, tag = "2")]
-    pub public_key: ::prost::alloc::string::String,
-    /// The last 64 public keys that rotations have retired.
-    #[prost(string, repeated, tag = "3")]
-    pub retired_keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The calling host, without `installed`.
-    #[prost(message, optional, tag = "4")]
-    pub host: ::core::option::Option<Host>,
-}
-/// A key and its value.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeyEntry {
-    #[prost(string, tag = "1")]
-    pub key: ::prost::alloc::string::String,
-    #[prost(bytes = "vec", tag = "2")]
-    pub value: ::prost::alloc::vec::Vec<u8>,
-    /// A number that the registry only stores.
-    #[prost(uint64, tag = "3")]
-    pub flags: u64,
-    #[prost(uint64, tag = "4")]
-    pub create_rev: u64,
-    #[prost(uint64, tag = "5")]
-    pub mod_rev: u64,
-    /// The session that holds the key as a lock.
-    #[prost(string, tag = "6")]
-    pub session: ::prost::alloc::string::String,
-    /// The holder's fencing number.
-    #[prost(uint64, tag = "7")]
-    pub fence: u64,
-    /// The size of the value, also with `keys_only`.
-    #[prost(uint32, tag = "8")]
-    pub value_bytes: u32,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetKeyRequest {
-    #[prost(string, tag = "1")]
-    pub key: ::prost::alloc::string::String,
-    #[prost(enumeration = "Consistency", tag = "2")]
-    pub consistency: i32,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GetKeyResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(uint64, tag = "2")]
-    pub revision: u64,
-    /// Absent if the key does not exist.
-    #[prost(message, optional, tag = "3")]
-    pub entry: ::core::option::Option<KeyEntry>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListKeysRequest {
-    /// Empty selects all keys.
-    #[prost(string, tag = "1")]
-    pub prefix: ::prost::alloc::string::String,
-    #[prost(enumeration = "Consistency", tag = "2")]
-    pub consistency: i32,
-    /// Omits the values.
-    #[prost(bool, tag = "3")]
-    pub keys_only: bool,
-    /// 0 means 1,000, and more than 10,000 counts as 10,000. A page also ends after about 1 MiB.
-    #[prost(uint32, tag = "4")]
-    pub page_size: u32,
-    /// The `next_page_token` of the previous page.
-    #[prost(string, tag = "5")]
-    pub page_token: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListKeysResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(uint64, tag = "2")]
-    pub revision: u64,
-    #[prost(message, repeated, tag = "3")]
-    pub entries: ::prost::alloc::vec::Vec<KeyEntry>,
-    /// Empty on the last page.
-    #[prost(string, tag = "4")]
-    pub next_page_token: ::prost::alloc::string::String,
-    /// The size of the whole store, and this node's limit for it.
-    #[prost(uint64, tag = "5")]
-    pub store_bytes: u64,
-    #[prost(uint64, tag = "6")]
-    pub store_bytes_max: u64,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PutKeyRequest {
-    #[prost(string, tag = "1")]
-    pub key: ::prost::alloc::string::String,
-    #[prost(bytes = "vec", tag = "2")]
-    pub value: ::prost::alloc::vec::Vec<u8>,
-    #[prost(uint64, tag = "3")]
-    pub flags: u64,
-    /// The `mod_rev` that the key must have. 0 means that it must not exist.
-    #[prost(uint64, optional, tag = "4")]
-    pub expected_revision: ::core::option::Option<u64>,
-    #[prost(string, tag = "5")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "6")]
-    pub why: ::prost::alloc::string::String,
-    /// With `seq`, makes the request take effect at most once.
-    #[prost(string, tag = "7")]
-    pub client: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "8")]
-    pub seq: u64,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PutKeyResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(uint64, tag = "2")]
-    pub revision: u64,
-    /// The key's revision. Writing the same value and flags again does not change it.
-    #[prost(uint64, tag = "3")]
-    pub mod_rev: u64,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteKeyRequest {
-    /// Give exactly one of `key`, `prefix` and `all`.
-    #[prost(string, tag = "1")]
-    pub key: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub prefix: ::prost::alloc::string::String,
-    #[prost(bool, tag = "3")]
-    pub all: bool,
-    /// The `mod_rev` that `key` must have.
-    #[prost(uint64, optional, tag = "4")]
-    pub expected_revision: ::core::option::Option<u64>,
-    #[prost(string, tag = "5")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "6")]
-    pub why: ::prost::alloc::string::String,
-    /// With `seq`, makes the request take effect at most once.
-    #[prost(string, tag = "7")]
-    pub client: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "8")]
-    pub seq: u64,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteKeyResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(uint64, tag = "2")]
-    pub revision: u64,
-    /// The number of keys that were deleted.
-    #[prost(uint64, tag = "3")]
-    pub deleted: u64,
-}
-/// A step of a transaction. A field that its action does not use is an error.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeyOperation {
-    /// `get`, `list`, `put`, `put_unless_held`, `delete`, `delete_prefix`, `check_revision` or `check_fence`.
-    #[prost(string, tag = "1")]
-    pub action: ::prost::alloc::string::String,
-    /// The key, or the prefix for `list` and `delete_prefix`. It is never empty.
-    #[prost(string, tag = "2")]
-    pub key: ::prost::alloc::string::String,
-    /// For `put` and `put_unless_held`.
-    #[prost(bytes = "vec", tag = "3")]
-    pub value: ::prost::alloc::vec::Vec<u8>,
-    #[prost(uint64, tag = "4")]
-    pub flags: u64,
-    /// For `check_revision`, and optional for `put`: the `mod_rev` that the key must have, or 0 if it must not exist.
-    #[prost(uint64, optional, tag = "5")]
-    pub expected_revision: ::core::option::Option<u64>,
-    /// For `check_fence`: the key must be held with this fencing number.
-    #[prost(uint64, tag = "6")]
-    pub fence: u64,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactRequest {
-    #[prost(message, repeated, tag = "1")]
-    pub operations: ::prost::alloc::vec::Vec<KeyOperation>,
-    #[prost(string, tag = "2")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub why: ::prost::alloc::string::String,
-    /// With `seq`, makes the request take effect at most once.
-    #[prost(string, tag = "4")]
-    pub client: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "5")]
-    pub seq: u64,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct TransactResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(uint64, tag = "2")]
-    pub revision: u64,
-    #[prost(bool, tag = "3")]
-    pub succeeded: bool,
-    /// After a success, one for each operation.
-    #[prost(message, repeated, tag = "4")]
-    pub results: ::prost::alloc::vec::Vec<KeyOperationResult>,
-    /// Otherwise, the operations that failed.
-    #[prost(message, repeated, tag = "5")]
-    pub failures: ::prost::alloc::vec::Vec<KeyOperationFailure>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct KeyOperationResult {
-    /// What `get` or `list` found.
-    #[prost(message, repeated, tag = "1")]
-    pub entries: ::prost::alloc::vec::Vec<KeyEntry>,
-    /// The key's revision after `put` or a check.
-    #[prost(uint64, tag = "2")]
-    pub mod_rev: u64,
-    /// The number of keys that were deleted.
-    #[prost(uint64, tag = "3")]
-    pub deleted: u64,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeyOperationFailure {
-    /// The position of the operation, from 0.
-    #[prost(uint32, tag = "1")]
-    pub index: u32,
-    #[prost(string, tag = "2")]
-    pub message: ::prost::alloc::string::String,
-    /// After a wrong `expected_revision`: the key's `mod_rev`, or 0 if it does not exist.
-    #[prost(uint64, tag = "3")]
-    pub current_revision: u64,
-}
-/// At most 256 of each kind. The registry remembers 32 outcomes for each `client`, so more writes need several.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct BatchKeysRequest {
-    #[prost(message, repeated, tag = "1")]
-    pub gets: ::prost::alloc::vec::Vec<GetKeyRequest>,
-    #[prost(message, repeated, tag = "2")]
-    pub puts: ::prost::alloc::vec::Vec<PutKeyRequest>,
-}
-/// One result for each request, in the same order.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct BatchKeysResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    pub gets: ::prost::alloc::vec::Vec<BatchKeysResult>,
-    #[prost(message, repeated, tag = "3")]
-    pub puts: ::prost::alloc::vec::Vec<BatchKeysResult>,
-}
-/// The fields of a `GetKeyResponse` or a `PutKeyResponse`, or an error.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct BatchKeysResult {
-    #[prost(message, optional, tag = "1")]
-    pub error: ::core::option::Option<CallError>,
-    #[prost(uint64, tag = "2")]
-    pub revision: u64,
-    #[prost(message, optional, tag = "3")]
-    pub entry: ::core::option::Option<KeyEntry>,
-    #[prost(uint64, tag = "4")]
-    pub mod_rev: u64,
-    /// The response had no room for this entry. Read it with `GetKey`.
-    #[prost(bool, tag = "5")]
-    pub omitted: bool,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WatchKeysRequest {
-    /// Give at most one of `key` and `prefix`. Neither selects all keys.
-    #[prost(string, tag = "1")]
-    pub key: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub prefix: ::prost::alloc::string::String,
-    /// The `revision` of a read or of the previous response.
-    #[prost(uint64, tag = "3")]
-    pub after_revision: u64,
-    /// The cluster that `after_revision` is from. Empty means this one.
-    #[prost(string, tag = "4")]
-    pub cluster_id: ::prost::alloc::string::String,
-    /// How long to wait for a change. More than 60 s counts as 60 s.
-    #[prost(uint32, tag = "5")]
-    pub wait_ms: u32,
-    /// The `history` of the previous response. If the cluster's history lacks it, the response is `compacted`.
-    #[prost(string, tag = "6")]
-    pub history: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct WatchKeysResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// The next `after_revision`.
-    #[prost(uint64, tag = "2")]
-    pub revision: u64,
-    /// Oldest first. The changes of one revision are never split between responses.
-    #[prost(message, repeated, tag = "3")]
-    pub changes: ::prost::alloc::vec::Vec<KeyChange>,
-    /// The changes are not available. Read the keys again, and watch from the revision of that read.
-    #[prost(bool, tag = "4")]
-    pub compacted: bool,
-    /// The history position of `revision`. Empty with `compacted`.
-    #[prost(string, tag = "5")]
-    pub history: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeyChange {
-    #[prost(uint64, tag = "1")]
-    pub revision: u64,
-    #[prost(string, tag = "2")]
-    pub key: ::prost::alloc::string::String,
-    /// Absent if the key was deleted.
-    #[prost(message, optional, tag = "3")]
-    pub entry: ::core::option::Option<KeyEntry>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SessionInfo {
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub name: ::prost::alloc::string::String,
-    /// The host that the creator named.
-    #[prost(string, tag = "3")]
-    pub host: ::prost::alloc::string::String,
-    /// The name of the creator's token.
-    #[prost(string, tag = "4")]
-    pub owner: ::prost::alloc::string::String,
-    #[prost(uint32, tag = "5")]
-    pub ttl_ms: u32,
-    #[prost(uint32, tag = "6")]
-    pub lock_delay_ms: u32,
-    /// Whether it was created through Consul's API.
-    #[prost(bool, tag = "7")]
-    pub consul: bool,
-    #[prost(uint64, tag = "8")]
-    pub create_rev: u64,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CreateSessionRequest {
-    /// Shown to operators, like `host`.
-    #[prost(string, tag = "1")]
-    pub name: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub host: ::prost::alloc::string::String,
-    /// From 1 s to 24 h.
-    #[prost(uint32, tag = "3")]
-    pub ttl_ms: u32,
-    /// How long its locks stay unavailable if it expires or another caller ends it, at most 24 h.
-    #[prost(uint32, tag = "4")]
-    pub lock_delay_ms: u32,
-    /// Keeps a key when its lock is released. By default, a key that the lock has created is deleted, unless it has been written since.
-    #[prost(bool, tag = "5")]
-    pub keep_keys: bool,
-    #[prost(string, tag = "6")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "7")]
-    pub why: ::prost::alloc::string::String,
-    /// With `seq`, makes the request take effect at most once.
-    #[prost(string, tag = "8")]
-    pub client: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "9")]
-    pub seq: u64,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct CreateSessionResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, optional, tag = "2")]
-    pub session: ::core::option::Option<SessionInfo>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RenewSessionRequest {
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RenewSessionResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(uint32, tag = "2")]
-    pub ttl_ms: u32,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct EndSessionRequest {
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    /// The caller is the holder and has stopped its work, so the locks are free at once. Otherwise they stay unavailable for
-    /// the session's TTL.
-    #[prost(bool, tag = "2")]
-    pub stopped: bool,
-    #[prost(string, tag = "3")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "4")]
-    pub why: ::prost::alloc::string::String,
-    /// Keeps its locks unavailable for at least this long, at most 24 h.
-    #[prost(uint32, tag = "5")]
-    pub delay_ms: u32,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct EndSessionResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(bool, tag = "2")]
-    pub found: bool,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListSessionsRequest {
-    /// The `next_page_token` of the previous page.
-    #[prost(string, tag = "1")]
-    pub page_token: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListSessionsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    pub sessions: ::prost::alloc::vec::Vec<SessionInfo>,
-    /// Empty on the last page.
-    #[prost(string, tag = "3")]
-    pub next_page_token: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AcquireLockRequest {
-    #[prost(string, tag = "1")]
-    pub key: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub session: ::prost::alloc::string::String,
-    /// At most 4 KiB. A key that exists keeps its own value, unless the session has `keep_keys`.
-    #[prost(bytes = "vec", tag = "3")]
-    pub value: ::prost::alloc::vec::Vec<u8>,
-    /// How long to wait. More than 60 s counts as 60 s. Unless it is 0, the session joins the lock's queue, and stays there
-    /// after the response until it gets the lock, releases it or ends.
-    #[prost(uint32, tag = "4")]
-    pub wait_ms: u32,
-    #[prost(string, tag = "5")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "6")]
-    pub why: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AcquireLockResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(bool, tag = "2")]
-    pub acquired: bool,
-    /// Higher than the number of every earlier acquisition.
-    #[prost(uint64, tag = "3")]
-    pub fence: u64,
-    /// Why the lock was not acquired.
-    #[prost(string, tag = "4")]
-    pub reason: ::prost::alloc::string::String,
-    /// The other session that holds it, if any.
-    #[prost(message, optional, tag = "5")]
-    pub holder: ::core::option::Option<SessionInfo>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReleaseLockRequest {
-    #[prost(string, tag = "1")]
-    pub key: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub session: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "4")]
-    pub why: ::prost::alloc::string::String,
-    /// With `seq`, keeps a delayed copy of the request from releasing a later acquisition.
-    #[prost(string, tag = "5")]
-    pub client: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "6")]
-    pub seq: u64,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReleaseLockResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Whether the session held the lock or was waiting for it.
-    #[prost(bool, tag = "2")]
-    pub found: bool,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListLocksRequest {
-    #[prost(string, tag = "1")]
-    pub prefix: ::prost::alloc::string::String,
-    /// The `next_page_token` of the previous page.
-    #[prost(string, tag = "2")]
-    pub page_token: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListLocksResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    pub locks: ::prost::alloc::vec::Vec<HeldLock>,
-    /// Empty on the last page.
-    #[prost(string, tag = "3")]
-    pub next_page_token: ::prost::alloc::string::String,
-    /// The full length of the wait after a rebuild or a recovery, while it lasts.
-    #[prost(uint32, tag = "4")]
-    pub recovery_wait_ms: u32,
-    /// The locks that have no holder and cannot be acquired yet. They share the pages with `locks`.
-    #[prost(message, repeated, tag = "5")]
-    pub delayed: ::prost::alloc::vec::Vec<DelayedLock>,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct HeldLock {
-    #[prost(string, tag = "1")]
-    pub key: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "2")]
-    pub fence: u64,
-    #[prost(message, optional, tag = "3")]
-    pub holder: ::core::option::Option<SessionInfo>,
-    /// The number of sessions in its queue.
-    #[prost(uint32, tag = "4")]
-    pub waiters: u32,
-    /// The names of the first five of them, cut to 64 characters. A session without a name is given by its id.
-    #[prost(string, repeated, tag = "5")]
-    pub waiter_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The Unix time of the acquisition. It is 0 if the node has loaded the lock from a snapshot, which has no times.
-    #[prost(uint64, tag = "6")]
-    pub since_ms: u64,
-}
-/// A lock in the delay that follows the end of its holder's session.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DelayedLock {
-    #[prost(string, tag = "1")]
-    pub key: ::prost::alloc::string::String,
-    /// The full length of the delay.
-    #[prost(uint32, tag = "2")]
-    pub delay_ms: u32,
-    /// As in `HeldLock`.
-    #[prost(uint32, tag = "3")]
-    pub waiters: u32,
-    #[prost(string, repeated, tag = "4")]
-    pub waiter_names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The Unix time at which the delay began, or 0 as in `HeldLock`.
-    #[prost(uint64, tag = "5")]
-    pub since_ms: u64,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct EndLockWaitRequest {
-    #[prost(string, tag = "1")]
-    pub by: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub why: ::prost::alloc::string::String,
-    /// If set, only the lock delay of this key ends.
-    #[prost(string, tag = "3")]
-    pub key: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct EndLockWaitResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Whether there was a wait.
-    #[prost(bool, tag = "2")]
-    pub found: bool,
-}
-/// Generated client implementations.
-pub mod keys_client {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-        clippy::double_must_use,
-    )]
-    use tonic::codegen::*;
-    use tonic::codegen::http::Uri;
-    /// A linearizable key-value store. It has its own revision, which is not the one in the response header.
-    #[derive(Debug, Clone)]
-    pub struct KeysClient<T> {
-        inner: tonic::client::Grpc<T>,
-    }
-    impl KeysClient<tonic::transport::Channel> {
-        /// Attempt to create a new client by connecting to a given endpoint.
-        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
-        where
-            D: TryInto<tonic::transport::Endpoint>,
-            D::Error: Into<StdError>,
-        {
-            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
-            Ok(Self::new(conn))
-        }
-    }
-    impl<T> KeysClient<T>
-    where
-        T: tonic::client::GrpcService<tonic::body::Body>,
-        T::Error: Into<StdError>,
-        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
-        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
-    {
-        pub fn new(inner: T) -> Self {
-            let inner = tonic::client::Grpc::new(inner);
-            Self { inner }
-        }
-        pub fn with_origin(inner: T, origin: Uri) -> Self {
-            let inner = tonic::client::Grpc::with_origin(inner, origin);
-            Self { inner }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> KeysClient<InterceptedService<T, F>>
-        where
-            F: tonic::service::Interceptor,
-            T::ResponseBody: Default,
-            T: tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-                Response = http::Response<
-                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
-                >,
-            >,
-            <T as tonic::codegen::Service<
-                http::Request<tonic::body::Body>,
-            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
-        {
-            KeysClient::new(InterceptedService::new(inner, interceptor))
-        }
-        /// Compress requests with the given encoding.
-        ///
-        /// This requires the server to support it otherwise it might respond with an
-        /// error.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.send_compressed(encoding);
-            self
-        }
-        /// Enable decompressing responses.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.inner = self.inner.accept_compressed(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_decoding_message_size(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.inner = self.inner.max_encoding_message_size(limit);
-            self
-        }
-        /// Reads one key.
-        pub async fn get_key(
-            &mut self,
-            request: impl tonic::IntoRequest<super::GetKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::GetKeyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/registry.v1.Keys/GetKey");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("registry.v1.Keys", "GetKey"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Lists the keys with a prefix that the caller may read, in byte order. All pages have the same revision. Fails with
-        /// COMPACTED if that revision is no longer available: start again.
-        pub async fn list_keys(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ListKeysRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListKeysResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/registry.v1.Keys/ListKeys",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("registry.v1.Keys", "ListKeys"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Writes one key. Fails with PRECONDITION if it does not have `expected_revision`.
-        pub async fn put_key(
-            &mut self,
-            request: impl tonic::IntoRequest<super::PutKeyRequest>,
-        ) -> std::result::Result<tonic::Response<super::PutKeyResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static("/registry.v1.Keys/PutKey");
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("registry.v1.Keys", "PutKey"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Deletes one key, or all with a prefix. Fails with PRECONDITION if the key does not have `expected_revision`.
-        pub async fn delete_key(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteKeyRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::DeleteKeyResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/registry.v1.Keys/DeleteKey",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("registry.v1.Keys", "DeleteKey"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Runs operations in order, at one revision. If one fails, none takes effect.
-        pub async fn transact(
-            &mut self,
-            request: impl tonic::IntoRequest<super::TransactRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::TransactResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/registry.v1.Keys/Transact",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut().insert(GrpcMethod::new("registry.v1.Keys", "Transact"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Runs independent reads and writes concurrently, which costs less than a call for each.
-        pub async fn batch_keys(
-            &mut self,
-            request: impl tonic::IntoRequest<super::BatchKeysRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::BatchKeysResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/registry.v1.Keys/BatchKeys",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("registry.v1.Keys", "BatchKeys"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Returns the changes after a revision, and waits if there are none.
-        pub async fn watch_keys(
-            &mut self,
-            request: impl tonic::IntoRequest<super::WatchKeysRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::WatchKeysResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/registry.v1.Keys/WatchKeys",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("registry.v1.Keys", "WatchKeys"));
-            self.inner.unary(req, path, codec).await
-        }
-    }
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListLogSourcesRequest {
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ListLogSourcesResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    #[prost(message, repeated, tag = "2")]
-    pub sources: ::prost::alloc::vec::Vec<LogSource>,
-}
-/// A supervisor.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LogSource {
-    /// Unique to the process.
-    #[prost(string, tag = "1")]
-    pub id: ::prost::alloc::string::String,
-    /// The host of its placement.
-    #[prost(string, tag = "2")]
-    pub host: ::prost::alloc::string::String,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ReadLogsRequest {
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    /// The id of the source.
-    #[prost(string, tag = "2")]
-    pub id: ::prost::alloc::string::String,
-    /// The `next` of the previous page, or 0 for the oldest output.
-    #[prost(uint64, tag = "3")]
-    pub position: u64,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ReadLogsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// Absent if the source is unknown, or has not responded within 4.5 s.
-    #[prost(message, optional, tag = "2")]
-    pub page: ::core::option::Option<LogPage>,
-}
-/// A part of a source's output. A position counts the bytes that the source has recorded.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct LogPage {
-    /// Oldest first.
-    #[prost(message, repeated, tag = "1")]
-    pub entries: ::prost::alloc::vec::Vec<LogEntry>,
-    /// The position after this page.
-    #[prost(uint64, tag = "2")]
-    pub next: u64,
-    /// The position after the newest output.
-    #[prost(uint64, tag = "3")]
-    pub end: u64,
-}
-/// Lines that one copy printed at the same time.
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LogEntry {
-    #[prost(uint64, tag = "1")]
-    pub position: u64,
-    /// Unix time by the host's clock.
-    #[prost(uint64, tag = "2")]
-    pub at_ms: u64,
-    /// The instance id, the name of a worker, `before-deploy`, or `registryctl` for the supervisor's messages.
-    #[prost(string, tag = "3")]
-    pub copy: ::prost::alloc::string::String,
-    #[prost(string, tag = "4")]
-    pub version: ::prost::alloc::string::String,
-    /// Line feeds separate the lines. Secrets are masked.
-    #[prost(string, tag = "5")]
-    pub text: ::prost::alloc::string::String,
-    /// The output before this entry that the source no longer has.
-    #[prost(uint64, tag = "6")]
-    pub lost_bytes: u64,
-    /// Whether the copy has yet to end this line. A later page has it again.
-    #[prost(bool, tag = "7")]
-    pub unfinished: bool,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ServeLogsRequest {
-    #[prost(string, tag = "1")]
-    pub service: ::prost::alloc::string::String,
-    /// The fields of the caller's `LogSource`.
-    #[prost(string, tag = "2")]
-    pub id: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub host: ::prost::alloc::string::String,
-    /// The query that `page` responds to.
-    #[prost(uint64, tag = "4")]
-    pub query_id: u64,
-    #[prost(message, optional, tag = "5")]
-    pub page: ::core::option::Option<LogPage>,
-    /// How long to wait for a query. More than 5 s counts as 5 s.
-    #[prost(uint32, tag = "6")]
-    pub wait_ms: u32,
-}
-#[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ServeLogsResponse {
-    #[prost(message, optional, tag = "1")]
-    pub header: ::core::option::Option<ResponseHeader>,
-    /// 0 if no reader is waiting.
-    #[prost(uint64, tag = "2")]
-    pub query_id: u64,
-    /// Where the page must start.
-    #[prost(uint64, tag = "3")]
-    pub position: u64,
-    /// The most text that it may have.
-    #[prost(uint32, tag = "4")]
-    pub bytes_max: u32,
-}
 /// The fields are those of `DrainRequest`.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RetireRequest {
     #[prost(string, tag = "1")]
@@ -6884,7 +5369,6 @@ pub struct RetireRequest {
     #[prost(string, tag = "6")]
     pub why: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetPauseRequest {
     #[prost(string, tag = "1")]
@@ -6911,7 +5395,6 @@ pub struct SetPauseRequest {
     #[prost(uint64, tag = "9")]
     pub seq: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetPauseResponse {
     #[prost(message, optional, tag = "1")]
@@ -6922,7 +5405,6 @@ pub struct SetPauseResponse {
     pub table_revision: u64,
 }
 /// The settings of one service.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettingsEntry {
     #[prost(string, tag = "1")]
@@ -6973,7 +5455,6 @@ pub struct SettingsEntry {
     pub tcp_tag: ::prost::alloc::string::String,
 }
 /// What a balancer needs to know about a running deploy. It changes together with the shares.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeployRouting {
     #[prost(uint64, tag = "1")]
@@ -6998,7 +5479,6 @@ pub struct DeployRouting {
     pub stop_first: bool,
 }
 /// One division of a service's traffic.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TrafficShares {
     /// Percentages by version. They add up to 100.
@@ -7008,13 +5488,11 @@ pub struct TrafficShares {
         u32,
     >,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct GetSettingsRequest {
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateSettingsRequest {
     #[prost(string, tag = "1")]
@@ -7068,7 +5546,6 @@ pub struct UpdateSettingsRequest {
     #[prost(string, optional, tag = "16")]
     pub tcp_tag: ::core::option::Option<::prost::alloc::string::String>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettingsResponse {
     #[prost(message, optional, tag = "1")]
@@ -7082,7 +5559,6 @@ pub struct SettingsResponse {
     #[prost(string, tag = "4")]
     pub history: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListSettingsRequest {
     /// With `wait_ms`, the node waits up to that long (at most 60 s) for a settings revision above `after_revision`, and
@@ -7095,7 +5571,6 @@ pub struct ListSettingsRequest {
     #[prost(string, tag = "3")]
     pub history: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListSettingsResponse {
     #[prost(message, optional, tag = "1")]
@@ -7112,7 +5587,6 @@ pub struct ListSettingsResponse {
     pub history_lost: bool,
 }
 /// A frame of a backup file. proto/src/backup.rs describes the file format.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupSettings {
     /// Every service that has settings, with only `min_ready` and `traffic`.
@@ -7346,304 +5820,6 @@ pub mod settings_client {
         }
     }
 }
-/// Generated server implementations.
-pub mod settings_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-        clippy::double_must_use,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with SettingsServer.
-    #[async_trait]
-    pub trait Settings: std::marker::Send + std::marker::Sync + 'static {
-        /// Returns the settings of a service, or the defaults if it has none. The read is linearizable.
-        async fn get_settings(
-            &self,
-            request: tonic::Request<super::GetSettingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SettingsResponse>,
-            tonic::Status,
-        >;
-        /// Changes the given settings of a service and keeps the others. The service need not have instances.
-        async fn update_settings(
-            &self,
-            request: tonic::Request<super::UpdateSettingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::SettingsResponse>,
-            tonic::Status,
-        >;
-        /// Returns the settings of all services that have any, optionally after waiting for a change.
-        async fn list_settings(
-            &self,
-            request: tonic::Request<super::ListSettingsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListSettingsResponse>,
-            tonic::Status,
-        >;
-    }
-    /// Reads and changes all settings of a service. The calls of `Deploys` cover only `min_ready` and `traffic`.
-    ///
-    /// REST routes:
-    ///
-    ///   GetSettings     GET   /v1/services/{service}/settings
-    ///   UpdateSettings  PATCH /v1/services/{service}/settings
-    ///   ListSettings    GET   /v1/settings
-    #[derive(Debug)]
-    pub struct SettingsServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> SettingsServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for SettingsServer<T>
-    where
-        T: Settings,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/registry.v1.Settings/GetSettings" => {
-                    #[allow(non_camel_case_types)]
-                    struct GetSettingsSvc<T: Settings>(pub Arc<T>);
-                    impl<
-                        T: Settings,
-                    > tonic::server::UnaryService<super::GetSettingsRequest>
-                    for GetSettingsSvc<T> {
-                        type Response = super::SettingsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::GetSettingsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Settings>::get_settings(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = GetSettingsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Settings/UpdateSettings" => {
-                    #[allow(non_camel_case_types)]
-                    struct UpdateSettingsSvc<T: Settings>(pub Arc<T>);
-                    impl<
-                        T: Settings,
-                    > tonic::server::UnaryService<super::UpdateSettingsRequest>
-                    for UpdateSettingsSvc<T> {
-                        type Response = super::SettingsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::UpdateSettingsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Settings>::update_settings(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = UpdateSettingsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Settings/ListSettings" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListSettingsSvc<T: Settings>(pub Arc<T>);
-                    impl<
-                        T: Settings,
-                    > tonic::server::UnaryService<super::ListSettingsRequest>
-                    for ListSettingsSvc<T> {
-                        type Response = super::ListSettingsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListSettingsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Settings>::list_settings(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListSettingsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for SettingsServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "registry.v1.Settings";
-    impl<T> tonic::server::NamedService for SettingsServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
-}
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AbortCommandRequest {
     #[prost(string, tag = "1")]
@@ -7656,7 +5832,6 @@ pub struct AbortCommandRequest {
     #[prost(string, tag = "4")]
     pub why: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AbortCommandResponse {
     #[prost(message, optional, tag = "1")]
@@ -7668,7 +5843,6 @@ pub struct AbortCommandResponse {
     #[prost(string, tag = "3")]
     pub host: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StartDeployRequest {
     #[prost(string, tag = "1")]
@@ -7735,7 +5909,6 @@ pub struct StartDeployRequest {
     #[prost(bool, tag = "21")]
     pub no_standby: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PromoteDeployRequest {
     #[prost(string, tag = "1")]
@@ -7748,7 +5921,6 @@ pub struct PromoteDeployRequest {
     #[prost(string, tag = "4")]
     pub why: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RollBackDeployRequest {
     #[prost(string, tag = "1")]
@@ -7764,7 +5936,6 @@ pub struct RollBackDeployRequest {
     #[prost(string, tag = "5")]
     pub why: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct DeployResponse {
     #[prost(message, optional, tag = "1")]
@@ -7782,7 +5953,6 @@ pub struct DeployResponse {
     #[prost(string, tag = "5")]
     pub queued_behind: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListDeploysRequest {
     /// Empty means all readable services.
@@ -7792,7 +5962,6 @@ pub struct ListDeploysRequest {
     #[prost(uint32, tag = "2")]
     pub limit: u32,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListDeploysResponse {
     #[prost(message, optional, tag = "1")]
@@ -7804,7 +5973,6 @@ pub struct ListDeploysResponse {
     #[prost(bool, tag = "3")]
     pub more: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceDeploys {
     #[prost(string, tag = "1")]
@@ -7821,7 +5989,6 @@ pub struct ServiceDeploys {
     #[prost(string, tag = "5")]
     pub standby_version: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Deploy {
     /// Counts the service's deploys from 1.
@@ -7917,7 +6084,6 @@ pub struct Deploy {
 }
 /// Nested message and enum types in `Deploy`.
 pub mod deploy {
-    #[non_exhaustive]
     #[derive(
         Clone,
         Copy,
@@ -7961,7 +6127,6 @@ pub mod deploy {
     }
 }
 /// A period of a deploy with one phase and one share, and the requests in it.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeployStage {
     #[prost(enumeration = "DeployPhase", tag = "1")]
@@ -7981,7 +6146,6 @@ pub struct DeployStage {
     pub new_failures: u64,
 }
 /// A follower, or the instances that other tools have started at one address.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeployHost {
     #[prost(string, tag = "1")]
@@ -7996,7 +6160,6 @@ pub struct DeployHost {
 }
 /// Nested message and enum types in `DeployHost`.
 pub mod deploy_host {
-    #[non_exhaustive]
     #[derive(
         Clone,
         Copy,
@@ -8059,7 +6222,6 @@ pub mod deploy_host {
     }
 }
 /// The complete state of a follower. Each of its instances must have its id in the metadata, under `flux-follower`.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FollowRequest {
     #[prost(string, tag = "1")]
@@ -8136,7 +6298,6 @@ pub struct FollowRequest {
     pub hung_copies: u32,
 }
 /// The result of a follower's health checks of one running copy.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowerHealth {
     /// The id of the copy's instance.
@@ -8147,7 +6308,6 @@ pub struct FollowerHealth {
     pub failure: ::prost::alloc::string::String,
 }
 /// Keyed digests of what a supervisor runs. The registry does not have the key.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetupDigests {
     /// Identifies the key. Only digests with the same key can be compared.
@@ -8161,7 +6321,6 @@ pub struct SetupDigests {
     pub variables: u32,
 }
 /// How a follower runs its service.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowerProfile {
     /// The version that it runs while none is recorded, or empty.
@@ -8190,7 +6349,6 @@ pub struct FollowerProfile {
     pub stop_first: bool,
 }
 /// The progress of a `FollowerTask`.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowerTaskReport {
     #[prost(uint64, tag = "1")]
@@ -8203,7 +6361,6 @@ pub struct FollowerTaskReport {
 }
 /// Nested message and enum types in `FollowerTaskReport`.
 pub mod follower_task_report {
-    #[non_exhaustive]
     #[derive(
         Clone,
         Copy,
@@ -8252,7 +6409,6 @@ pub mod follower_task_report {
     }
 }
 /// One copy of a follower's program.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowerCopy {
     #[prost(string, tag = "1")]
@@ -8271,7 +6427,6 @@ pub struct FollowerCopy {
 }
 /// Nested message and enum types in `FollowerCopy`.
 pub mod follower_copy {
-    #[non_exhaustive]
     #[derive(
         Clone,
         Copy,
@@ -8324,7 +6479,6 @@ pub mod follower_copy {
         }
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowResponse {
     #[prost(message, optional, tag = "1")]
@@ -8345,7 +6499,6 @@ pub struct FollowResponse {
     pub orders: ::core::option::Option<FollowerOrders>,
 }
 /// What a follower must do besides running the versions.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowerOrders {
     #[prost(message, optional, tag = "1")]
@@ -8411,7 +6564,6 @@ pub struct FollowerOrders {
     pub stalled: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Tells apart the releases that have one version.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowerRelease {
     /// Increases with each restart, and with each deploy of a moved tag.
@@ -8422,7 +6574,6 @@ pub struct FollowerRelease {
     pub image: ::prost::alloc::string::String,
 }
 /// Work that a follower does once.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowerTask {
     #[prost(uint64, tag = "1")]
@@ -8435,7 +6586,6 @@ pub struct FollowerTask {
 }
 /// Nested message and enum types in `FollowerTask`.
 pub mod follower_task {
-    #[non_exhaustive]
     #[derive(
         Clone,
         Copy,
@@ -8494,7 +6644,6 @@ pub mod follower_task {
         }
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListPlacementsRequest {
     /// Empty means all readable services.
@@ -8504,7 +6653,6 @@ pub struct ListPlacementsRequest {
     #[prost(string, tag = "2")]
     pub after: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListPlacementsResponse {
     #[prost(message, optional, tag = "1")]
@@ -8517,7 +6665,6 @@ pub struct ListPlacementsResponse {
     pub next: ::prost::alloc::string::String,
 }
 /// A host that should run a service, and what it does run.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Placement {
     #[prost(string, tag = "1")]
@@ -8569,7 +6716,6 @@ pub struct Placement {
     #[prost(bool, tag = "16")]
     pub off: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovePlacementRequest {
     #[prost(string, tag = "1")]
@@ -8581,7 +6727,6 @@ pub struct RemovePlacementRequest {
     #[prost(string, tag = "4")]
     pub why: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemovePlacementResponse {
     #[prost(message, optional, tag = "1")]
@@ -8591,7 +6736,6 @@ pub struct RemovePlacementResponse {
     pub found: bool,
 }
 /// The fields are those of `StartDeployRequest`.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestartServiceRequest {
     #[prost(string, tag = "1")]
@@ -8618,10 +6762,8 @@ pub struct RestartServiceRequest {
     #[prost(uint32, optional, tag = "11")]
     pub hold_ms: ::core::option::Option<u32>,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListUnservedRoutesRequest {}
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListUnservedRoutesResponse {
     #[prost(message, optional, tag = "1")]
@@ -8631,7 +6773,6 @@ pub struct ListUnservedRoutesResponse {
     pub services: ::prost::alloc::vec::Vec<UnservedRoutes>,
 }
 /// The routes of one service that have no instance.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UnservedRoutes {
     #[prost(string, tag = "1")]
@@ -8643,7 +6784,6 @@ pub struct UnservedRoutes {
     #[prost(string, tag = "3")]
     pub problem: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetRoutesRequest {
     #[prost(string, tag = "1")]
@@ -8675,7 +6815,6 @@ pub struct SetRoutesRequest {
     #[prost(bool, tag = "10")]
     pub add_removed: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SetRoutesResponse {
     #[prost(message, optional, tag = "1")]
@@ -8697,7 +6836,6 @@ pub struct SetRoutesResponse {
     #[prost(string, repeated, tag = "7")]
     pub skipped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListRoutesRequest {
     /// Selects the routes of one service.
@@ -8713,7 +6851,6 @@ pub struct ListRoutesRequest {
     #[prost(string, tag = "4")]
     pub page_token: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListRoutesResponse {
     #[prost(message, optional, tag = "1")]
@@ -8727,7 +6864,6 @@ pub struct ListRoutesResponse {
     #[prost(string, repeated, tag = "4")]
     pub warnings: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RouteEntry {
     /// The service that owns the route. It may be empty for a route from a file.
@@ -8753,7 +6889,6 @@ pub struct RouteEntry {
     pub balancers: ::prost::alloc::vec::Vec<RouteState>,
 }
 /// The state of a route at one balancer.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RouteState {
     /// The balancer's id and name.
@@ -8769,7 +6904,6 @@ pub struct RouteState {
 }
 /// Nested message and enum types in `RouteState`.
 pub mod route_state {
-    #[non_exhaustive]
     #[derive(
         Clone,
         Copy,
@@ -8823,7 +6957,6 @@ pub mod route_state {
         }
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListTrafficRequest {
     /// Empty selects all services.
@@ -8836,7 +6969,6 @@ pub struct ListTrafficRequest {
     #[prost(bool, tag = "3")]
     pub history: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListTrafficResponse {
     #[prost(message, optional, tag = "1")]
@@ -8857,7 +6989,6 @@ pub struct ListTrafficResponse {
     #[prost(bool, tag = "6")]
     pub more: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ServiceTraffic {
     #[prost(string, tag = "1")]
@@ -8872,7 +7003,6 @@ pub struct ServiceTraffic {
     #[prost(message, repeated, tag = "4")]
     pub instances: ::prost::alloc::vec::Vec<InstanceTraffic>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VersionTraffic {
     /// Empty for the instances without a version.
@@ -8884,7 +7014,6 @@ pub struct VersionTraffic {
     #[prost(message, repeated, tag = "3")]
     pub history: ::prost::alloc::vec::Vec<TrafficPoint>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct InstanceTraffic {
     #[prost(string, tag = "1")]
@@ -8895,7 +7024,6 @@ pub struct InstanceTraffic {
     pub summary: ::core::option::Option<TrafficSummary>,
 }
 /// The attempts of the last minute, at all balancers. A request that is retried makes several attempts.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
 pub struct TrafficSummary {
     #[prost(uint64, tag = "1")]
@@ -8929,7 +7057,6 @@ pub struct TrafficSummary {
     #[prost(message, optional, tag = "11")]
     pub repeats: ::core::option::Option<AttemptTally>,
 }
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttemptTally {
     #[prost(uint64, tag = "1")]
@@ -8939,7 +7066,6 @@ pub struct AttemptTally {
     pub failures: u64,
 }
 /// The attempts of one step.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, ::prost::Message)]
 pub struct TrafficPoint {
     /// The start of the step, in Unix milliseconds.
@@ -8955,7 +7081,6 @@ pub struct TrafficPoint {
 }
 /// The attempts that a participant has made since its previous batch. It repeats a batch with the same number and samples
 /// until a report with it is accepted.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TrafficBatch {
     /// The leader ignores a batch whose number is not above the participant's previous one.
@@ -8969,7 +7094,6 @@ pub struct TrafficBatch {
     pub samples: ::prost::alloc::vec::Vec<TrafficSample>,
 }
 /// The attempts at one instance. `TrafficSummary` describes the kinds.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct TrafficSample {
     #[prost(string, tag = "1")]
@@ -8994,7 +7118,6 @@ pub struct TrafficSample {
     pub observations: ::core::option::Option<TrafficObservations>,
 }
 /// What a balancer has observed of one instance during a deploy.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TrafficObservations {
     #[prost(message, optional, tag = "1")]
@@ -9018,7 +7141,6 @@ pub struct TrafficObservations {
     pub cut: u32,
 }
 /// What became of the attempts of one kind. A slow attempt is counted again when its response arrives.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ObservedResponses {
     /// A 2xx or 304, a gRPC call without an error, an upgrade, or data on a TCP connection.
@@ -9038,7 +7160,6 @@ pub struct ObservedResponses {
     pub timed_out: u32,
 }
 /// A number of attempts with a similar time to the response head.
-#[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LatencyBucket {
     /// The lower bound.
@@ -9048,7 +7169,6 @@ pub struct LatencyBucket {
     pub count: u32,
 }
 /// A row of a table, or its deletion.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TableRow {
     #[prost(string, tag = "1")]
@@ -9061,7 +7181,6 @@ pub struct TableRow {
     #[prost(bool, tag = "4")]
     pub deleted: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadRowsRequest {
     #[prost(string, tag = "1")]
@@ -9083,7 +7202,6 @@ pub struct ReadRowsRequest {
     #[prost(string, tag = "6")]
     pub history: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReadRowsResponse {
     #[prost(message, optional, tag = "1")]
@@ -9111,7 +7229,6 @@ pub struct ReadRowsResponse {
     pub history_lost: bool,
 }
 /// A change to one row. With neither `value` nor `delete`, it only checks `expected`.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RowWrite {
     #[prost(string, tag = "1")]
@@ -9124,7 +7241,6 @@ pub struct RowWrite {
     #[prost(bool, tag = "4")]
     pub delete: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WriteRowsRequest {
     #[prost(string, tag = "1")]
@@ -9142,7 +7258,6 @@ pub struct WriteRowsRequest {
     #[prost(uint64, tag = "6")]
     pub seq: u64,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WriteRowsResponse {
     #[prost(message, optional, tag = "1")]
@@ -9154,7 +7269,6 @@ pub struct WriteRowsResponse {
     pub mod_revs: ::prost::alloc::vec::Vec<u64>,
 }
 /// A frame of a backup file. proto/src/backup.rs describes the file format.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BackupRows {
     #[prost(string, tag = "1")]
@@ -9162,7 +7276,6 @@ pub struct BackupRows {
     #[prost(message, repeated, tag = "2")]
     pub rows: ::prost::alloc::vec::Vec<TableRow>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RestoreRowsRequest {
     #[prost(string, tag = "1")]
@@ -9174,7 +7287,6 @@ pub struct RestoreRowsRequest {
     #[prost(bool, tag = "3")]
     pub replace: bool,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreRowsResponse {
     #[prost(message, optional, tag = "1")]
@@ -9186,7 +7298,6 @@ pub struct RestoreRowsResponse {
     #[prost(string, repeated, tag = "3")]
     pub skipped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WaitTableRequest {
     #[prost(string, tag = "1")]
@@ -9206,7 +7317,6 @@ pub struct WaitTableRequest {
     #[prost(uint32, optional, tag = "6")]
     pub deadline_ms: ::core::option::Option<u32>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct WaitTableResponse {
     #[prost(message, optional, tag = "1")]
@@ -9219,7 +7329,6 @@ pub struct WaitTableResponse {
     pub failed: ::prost::alloc::vec::Vec<Unconfirmed>,
 }
 /// The revision of a table that a participant serves.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TablePosition {
     #[prost(string, tag = "1")]
@@ -9234,7 +7343,6 @@ pub struct TablePosition {
     pub history: ::prost::alloc::string::String,
 }
 /// What keeps a participant from serving a row.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct TableProblem {
     #[prost(string, tag = "1")]
@@ -9250,7 +7358,6 @@ pub struct TableProblem {
 }
 /// Nested message and enum types in `TableProblem`.
 pub mod table_problem {
-    #[non_exhaustive]
     #[derive(
         Clone,
         Copy,
@@ -9298,7 +7405,6 @@ pub mod table_problem {
         }
     }
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReportRequest {
     #[prost(message, optional, tag = "1")]
@@ -9336,7 +7442,6 @@ pub struct ReportRequest {
     pub selective_routes: ::prost::alloc::vec::Vec<SelectiveRoute>,
 }
 /// A route that sends its requests to only some instances of one service.
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SelectiveRoute {
     /// At most 256 bytes, like the other texts.
@@ -9348,7 +7453,6 @@ pub struct SelectiveRoute {
     #[prost(message, repeated, tag = "3")]
     pub targets: ::prost::alloc::vec::Vec<SelectiveTarget>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SelectiveTarget {
     /// Empty means any version.
@@ -9358,7 +7462,6 @@ pub struct SelectiveTarget {
     #[prost(string, tag = "2")]
     pub tag: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportResponse {
     #[prost(message, optional, tag = "1")]
@@ -9366,7 +7469,6 @@ pub struct ReportResponse {
     #[prost(enumeration = "acknowledge_response::Result", tag = "2")]
     pub result: i32,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListReportsRequest {
     /// Selects the problems of one table. Without it, no problems are listed.
@@ -9376,7 +7478,6 @@ pub struct ListReportsRequest {
     #[prost(string, tag = "2")]
     pub prefix: ::prost::alloc::string::String,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListReportsResponse {
     #[prost(message, optional, tag = "1")]
@@ -9384,7 +7485,6 @@ pub struct ListReportsResponse {
     #[prost(message, repeated, tag = "2")]
     pub reports: ::prost::alloc::vec::Vec<ParticipantReport>,
 }
-#[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ParticipantReport {
     #[prost(message, optional, tag = "1")]
@@ -9403,448 +7503,4 @@ pub struct ParticipantReport {
     pub more_problems: bool,
     #[prost(string, repeated, tag = "7")]
     pub listeners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// Generated server implementations.
-pub mod tables_server {
-    #![allow(
-        unused_variables,
-        dead_code,
-        missing_docs,
-        clippy::wildcard_imports,
-        clippy::let_unit_value,
-        clippy::double_must_use,
-    )]
-    use tonic::codegen::*;
-    /// Generated trait containing gRPC methods that should be implemented for use with TablesServer.
-    #[async_trait]
-    pub trait Tables: std::marker::Send + std::marker::Sync + 'static {
-        /// Returns the rows of a table, or its changes since an earlier call, optionally after waiting for one.
-        async fn read_rows(
-            &self,
-            request: tonic::Request<super::ReadRowsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ReadRowsResponse>,
-            tonic::Status,
-        >;
-        /// Changes rows of the table `certificates`, all or none. Fails with reason PRECONDITION if an `expected` does not
-        /// match. With the grant `admin`, it also changes the rows of drained hosts in the table `pauses`, whose keys are a tab
-        /// and the host's name.
-        async fn write_rows(
-            &self,
-            request: tonic::Request<super::WriteRowsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::WriteRowsResponse>,
-            tonic::Status,
-        >;
-        /// Adds rows from a backup. Safe to retry.
-        async fn restore_rows(
-            &self,
-            request: tonic::Request<super::RestoreRowsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RestoreRowsResponse>,
-            tonic::Status,
-        >;
-        /// Waits until every balancer that follows a table serves a revision of it.
-        async fn wait_table(
-            &self,
-            request: tonic::Request<super::WaitTableRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::WaitTableResponse>,
-            tonic::Status,
-        >;
-        /// Does what `Deploys.Acknowledge` does, and also reports the participant's features, tables and problems.
-        async fn report(
-            &self,
-            request: tonic::Request<super::ReportRequest>,
-        ) -> std::result::Result<tonic::Response<super::ReportResponse>, tonic::Status>;
-        /// Lists the features, tables and problems that each participant has reported to the leader.
-        async fn list_reports(
-            &self,
-            request: tonic::Request<super::ListReportsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ListReportsResponse>,
-            tonic::Status,
-        >;
-    }
-    /// Reads the tables `routes`, `deploys`, `pauses` and `certificates`, and tracks which revisions the balancers serve.
-    ///
-    /// These calls are for balancers and `registryctl`. The format of a row is internal: use the calls of the feature that
-    /// owns it.
-    #[derive(Debug)]
-    pub struct TablesServer<T> {
-        inner: Arc<T>,
-        accept_compression_encodings: EnabledCompressionEncodings,
-        send_compression_encodings: EnabledCompressionEncodings,
-        max_decoding_message_size: Option<usize>,
-        max_encoding_message_size: Option<usize>,
-    }
-    impl<T> TablesServer<T> {
-        pub fn new(inner: T) -> Self {
-            Self::from_arc(Arc::new(inner))
-        }
-        pub fn from_arc(inner: Arc<T>) -> Self {
-            Self {
-                inner,
-                accept_compression_encodings: Default::default(),
-                send_compression_encodings: Default::default(),
-                max_decoding_message_size: None,
-                max_encoding_message_size: None,
-            }
-        }
-        pub fn with_interceptor<F>(
-            inner: T,
-            interceptor: F,
-        ) -> InterceptedService<Self, F>
-        where
-            F: tonic::service::Interceptor,
-        {
-            InterceptedService::new(Self::new(inner), interceptor)
-        }
-        /// Enable decompressing requests with the given encoding.
-        #[must_use]
-        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.accept_compression_encodings.enable(encoding);
-            self
-        }
-        /// Compress responses with the given encoding, if the client supports it.
-        #[must_use]
-        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
-            self.send_compression_encodings.enable(encoding);
-            self
-        }
-        /// Limits the maximum size of a decoded message.
-        ///
-        /// Default: `4MB`
-        #[must_use]
-        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
-            self.max_decoding_message_size = Some(limit);
-            self
-        }
-        /// Limits the maximum size of an encoded message.
-        ///
-        /// Default: `usize::MAX`
-        #[must_use]
-        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
-            self.max_encoding_message_size = Some(limit);
-            self
-        }
-    }
-    impl<T, B> tonic::codegen::Service<http::Request<B>> for TablesServer<T>
-    where
-        T: Tables,
-        B: Body + std::marker::Send + 'static,
-        B::Error: Into<StdError> + std::marker::Send + 'static,
-    {
-        type Response = http::Response<tonic::body::Body>;
-        type Error = std::convert::Infallible;
-        type Future = BoxFuture<Self::Response, Self::Error>;
-        fn poll_ready(
-            &mut self,
-            _cx: &mut Context<'_>,
-        ) -> Poll<std::result::Result<(), Self::Error>> {
-            Poll::Ready(Ok(()))
-        }
-        fn call(&mut self, req: http::Request<B>) -> Self::Future {
-            match req.uri().path() {
-                "/registry.v1.Tables/ReadRows" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReadRowsSvc<T: Tables>(pub Arc<T>);
-                    impl<T: Tables> tonic::server::UnaryService<super::ReadRowsRequest>
-                    for ReadRowsSvc<T> {
-                        type Response = super::ReadRowsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReadRowsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tables>::read_rows(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReadRowsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Tables/WriteRows" => {
-                    #[allow(non_camel_case_types)]
-                    struct WriteRowsSvc<T: Tables>(pub Arc<T>);
-                    impl<T: Tables> tonic::server::UnaryService<super::WriteRowsRequest>
-                    for WriteRowsSvc<T> {
-                        type Response = super::WriteRowsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WriteRowsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tables>::write_rows(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WriteRowsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Tables/RestoreRows" => {
-                    #[allow(non_camel_case_types)]
-                    struct RestoreRowsSvc<T: Tables>(pub Arc<T>);
-                    impl<
-                        T: Tables,
-                    > tonic::server::UnaryService<super::RestoreRowsRequest>
-                    for RestoreRowsSvc<T> {
-                        type Response = super::RestoreRowsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RestoreRowsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tables>::restore_rows(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RestoreRowsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Tables/WaitTable" => {
-                    #[allow(non_camel_case_types)]
-                    struct WaitTableSvc<T: Tables>(pub Arc<T>);
-                    impl<T: Tables> tonic::server::UnaryService<super::WaitTableRequest>
-                    for WaitTableSvc<T> {
-                        type Response = super::WaitTableResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::WaitTableRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tables>::wait_table(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = WaitTableSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Tables/Report" => {
-                    #[allow(non_camel_case_types)]
-                    struct ReportSvc<T: Tables>(pub Arc<T>);
-                    impl<T: Tables> tonic::server::UnaryService<super::ReportRequest>
-                    for ReportSvc<T> {
-                        type Response = super::ReportResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ReportRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tables>::report(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ReportSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/registry.v1.Tables/ListReports" => {
-                    #[allow(non_camel_case_types)]
-                    struct ListReportsSvc<T: Tables>(pub Arc<T>);
-                    impl<
-                        T: Tables,
-                    > tonic::server::UnaryService<super::ListReportsRequest>
-                    for ListReportsSvc<T> {
-                        type Response = super::ListReportsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ListReportsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as Tables>::list_reports(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ListReportsSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                _ => {
-                    Box::pin(async move {
-                        let mut response = http::Response::new(
-                            tonic::body::Body::default(),
-                        );
-                        let headers = response.headers_mut();
-                        headers
-                            .insert(
-                                tonic::Status::GRPC_STATUS,
-                                (tonic::Code::Unimplemented as i32).into(),
-                            );
-                        headers
-                            .insert(
-                                http::header::CONTENT_TYPE,
-                                tonic::metadata::GRPC_CONTENT_TYPE,
-                            );
-                        Ok(response)
-                    })
-                }
-            }
-        }
-    }
-    impl<T> Clone for TablesServer<T> {
-        fn clone(&self) -> Self {
-            let inner = self.inner.clone();
-            Self {
-                inner,
-                accept_compression_encodings: self.accept_compression_encodings,
-                send_compression_encodings: self.send_compression_encodings,
-                max_decoding_message_size: self.max_decoding_message_size,
-                max_encoding_message_size: self.max_encoding_message_size,
-            }
-        }
-    }
-    /// Generated gRPC service name
-    pub const SERVICE_NAME: &str = "registry.v1.Tables";
-    impl<T> tonic::server::NamedService for TablesServer<T> {
-        const NAME: &'static str = SERVICE_NAME;
-    }
 }

@@ -5,34 +5,17 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// Programs build these files' messages with struct literals, so the messages cannot gain fields. Those of every other
-/// file in `registry/v1` are `#[non_exhaustive]`.
-const FIXED: &[&str] = &[
-    "registry/v1/registry.proto",
-    "registry/v1/catalog.proto",
-    "registry/v1/deploys.proto",
-    "registry/v1/auth.proto",
-    "registry/v1/overview.proto",
-    "raft/v1/raft.proto",
-    "service_registry.proto",
-];
-
-/// Returns the files whose messages may gain fields.
-fn extensible(root: &Path) -> Vec<String> {
+/// Compiles the `.proto` files, keeping their comments.
+pub fn compile(root: &Path) -> protox::Compiler {
     let entries = fs::read_dir(root.join("proto/registry/v1")).expect("readable");
     let mut files: Vec<String> = entries
         .map(|entry| format!("registry/v1/{}", entry.expect("readable").file_name().display()))
+        .filter(|file| file.ends_with(".proto"))
         .collect();
-    files.retain(|file| file.ends_with(".proto") && !FIXED.contains(&file.as_str()));
     files.sort();
-    files
-}
-
-/// Compiles the `.proto` files, keeping their comments.
-pub fn compile(root: &Path) -> protox::Compiler {
+    files.extend(["raft/v1/raft.proto", "service_registry.proto"].map(String::from));
     let mut compiler = protox::Compiler::new([root.join("proto")]).expect("the include path exists");
-    compiler.include_source_info(true).open_files(FIXED).expect("the .proto files compile");
-    compiler.open_files(extensible(root)).expect("the .proto files compile");
+    compiler.include_source_info(true).open_files(files).expect("the .proto files compile");
     compiler
 }
 
@@ -40,7 +23,7 @@ pub fn compile(root: &Path) -> protox::Compiler {
 /// SDK use the table of calls instead.
 const CLIENTS: &[&str] =
     &["Raft", "Leader", "Registry", "Admin", "Catalog", "Deploys", "Keys", "Overview", "Settings"];
-const SERVERS: &[&str] = &["Raft", "Leader", "Registry", "Admin", "Deploys", "Settings", "Tables"];
+const SERVERS: &[&str] = &["Raft", "Leader", "Registry"];
 
 /// Generates only the stubs that are used.
 struct Stubs;
@@ -62,12 +45,6 @@ fn generate(root: &Path, out: &Path) {
 
     let mut prost = prost_build::Config::new();
     prost.btree_map(["."]).bytes([".raft.v1"]).skip_debug([".registry.v1.CreateTokenResponse"]);
-    let extensible = extensible(root);
-    for file in descriptors.file.iter().filter(|file| extensible.iter().any(|name| name == file.name())) {
-        for message in &file.message_type {
-            prost.type_attribute(format!(".{}.{}", file.package(), message.name()), "#[non_exhaustive]");
-        }
-    }
     prost
         .out_dir(out)
         .service_generator(Box::new(Stubs))

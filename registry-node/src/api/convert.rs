@@ -308,18 +308,21 @@ pub fn instances(records: &[Arc<Record>]) -> Vec<pb::Instance> {
 pub fn settings(service: &ServiceName, settings: &Settings) -> pb::SettingsEntry {
     let Settings { min_ready, traffic, min_drain_ms, previous_traffic, internal, max_requests, calls } =
         settings.clone();
-    let mut entry =
-        pb::SettingsEntry::from(pb::ServiceSettings { service: service.to_string(), min_ready, traffic });
-    (entry.min_drain_ms, entry.internal, entry.max_requests) = (min_drain_ms, internal, max_requests);
-    entry.response_timeout_ms = calls.response_timeout_ms;
-    if calls.retry != Default::default() {
-        entry.retry = calls.retry.to_string();
+    pb::SettingsEntry {
+        service: service.to_string(),
+        min_ready,
+        traffic,
+        min_drain_ms,
+        previous_traffic: previous_traffic.into_iter().map(Into::into).collect(),
+        internal,
+        max_requests,
+        response_timeout_ms: calls.response_timeout_ms,
+        retry: if calls.retry == Default::default() { String::new() } else { calls.retry.to_string() },
+        add_prefix: calls.add_prefix,
+        tcp_port: calls.tcp_port.into(),
+        tcp_tag: calls.tcp_tag,
+        ..Default::default()
     }
-    entry.add_prefix = calls.add_prefix;
-    entry.tcp_port = calls.tcp_port.into();
-    entry.tcp_tag = calls.tcp_tag;
-    entry.previous_traffic = previous_traffic.into_iter().map(Into::into).collect();
-    entry
 }
 
 /// Converts a cluster member.

@@ -18,8 +18,7 @@ static URGENT: [&Call; 6] = [
 ];
 
 /// The reads that have no REST route of their own.
-static GRPC_READS: [&Call; 3] =
-    [&calls::REGISTRY_LIST, &calls::REGISTRY_HISTORY, &calls::DEPLOYS_GET_SERVICE_SETTINGS];
+static GRPC_READS: [&Call; 2] = [&calls::REGISTRY_LIST, &calls::REGISTRY_HISTORY];
 
 /// Returns whether `request` is a read that can wait. It serves the adapters' ports too, whose reads are all GET.
 pub fn is_sheddable_read(request: &Request) -> bool {

@@ -42,9 +42,11 @@ impl Node {
             sleep(POLL_INTERVAL).await;
         }
         let mut changes = changes();
-        let mut response = wire::ListSettingsResponse::default();
-        response.header = self.header();
-        response.settings_revision = changes.len() as u64;
+        let mut response = wire::ListSettingsResponse {
+            header: self.header(),
+            settings_revision: changes.len() as u64,
+            ..Default::default()
+        };
         response.settings.extend(changes.pop());
         Ok(response.into())
     }

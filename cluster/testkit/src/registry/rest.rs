@@ -176,9 +176,11 @@ async fn retire(State(node): State<Node>, Json(request): Json<wire::RetireReques
 }
 
 async fn settings(State(node): State<Node>, params: Params) -> Response {
-    let mut request = wire::ListSettingsRequest::default();
-    request.after_revision = number(&params, "after_revision");
-    request.wait_ms = number(&params, "wait_ms") as u32;
+    let request = wire::ListSettingsRequest {
+        after_revision: number(&params, "after_revision"),
+        wait_ms: number(&params, "wait_ms") as u32,
+        ..Default::default()
+    };
     json(node.list_settings(request).await)
 }
 

@@ -23,8 +23,7 @@ impl Node {
         if let Some(after) = after {
             tables.wait(request.wait_ms, |state| state.changes(&request.table).len() != after).await;
         }
-        let mut response = wire::ReadRowsResponse::default();
-        response.header = self.header();
+        let mut response = wire::ReadRowsResponse { header: self.header(), ..Default::default() };
         let state = tables.0.borrow();
         let changes = state.changes(&request.table);
         let new = after.and_then(|after| changes.get(after..));
@@ -40,8 +39,7 @@ impl Node {
     pub(super) async fn write_rows(self, request: wire::WriteRowsRequest) -> Answer<wire::WriteRowsResponse> {
         let wire::WriteRowsRequest { table, writes, .. } = request;
         let mod_rev = |state: &State, key: &str| state.row(&table, key).map_or(0, |row| row.mod_rev);
-        let mut response = wire::WriteRowsResponse::default();
-        response.header = self.header();
+        let mut response = wire::WriteRowsResponse { header: self.header(), ..Default::default() };
         tables(&self)?.change(|state| {
             if writes.iter().any(|write| write.expected.is_some_and(|rev| rev != mod_rev(state, &write.key)))
             {
@@ -66,18 +64,18 @@ impl Node {
         };
         let holds = tables(&self)?.wait(request.deadline_ms(), is_served).await;
         let outcome = if holds { Outcome::Confirmed } else { Outcome::TimedOut }.into();
-        let mut response = wire::WaitTableResponse::default();
-        response.header = self.header();
-        response.barrier =
-            Some(wire::BarrierResponse { outcome, confirmed: holds.into(), ..Default::default() });
+        let response = wire::WaitTableResponse {
+            header: self.header(),
+            barrier: Some(wire::BarrierResponse { outcome, confirmed: holds.into(), ..Default::default() }),
+            ..Default::default()
+        };
         Ok(response.into())
     }
 
     pub(super) async fn report(self, request: wire::ReportRequest) -> Answer<wire::ReportResponse> {
         let tables = tables(&self)?;
         let base = request.acknowledgement.clone().unwrap_or_default();
-        let mut response = wire::ReportResponse::default();
-        response.header = self.header();
+        let mut response = wire::ReportResponse { header: self.header(), ..Default::default() };
         let is_update = base.base_seq != 0;
         if is_update && tables.0.borrow().report.features.is_empty() {
             response.set_result(wire::acknowledge_response::Result::SendAll);

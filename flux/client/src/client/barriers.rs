@@ -102,8 +102,7 @@ impl Client {
 
     /// Returns the settings of `service`, as the only entry of [`Settings::services`]. The read is linearizable.
     pub async fn service_settings(&self, service: &str) -> Result<Answer<Settings>, Error> {
-        let mut request = wire::GetSettingsRequest::default();
-        request.service = service.to_owned();
+        let request = wire::GetSettingsRequest { service: service.to_owned() };
         Ok(self.dispatcher.call(request).await?.map(settings))
     }
 
@@ -119,8 +118,7 @@ impl Client {
         service: &str,
         change: SettingsChange,
     ) -> Result<Answer<Settings>, Error> {
-        let mut request = wire::UpdateSettingsRequest::default();
-        request.service = service.to_owned();
+        let mut request = wire::UpdateSettingsRequest { service: service.to_owned(), ..Default::default() };
         request.by.clone_from(&self.dispatcher.name);
         request.why = self.why.to_string();
         request.min_ready = change.min_ready;

@@ -47,10 +47,7 @@ pub(super) fn set_report(to: &mut wire::FollowRequest, from: Report) {
 }
 
 fn health_report(from: HealthReport) -> wire::FollowerHealth {
-    let mut to = wire::FollowerHealth::default();
-    to.id = from.id;
-    to.failure = from.failure.unwrap_or_default();
-    to
+    wire::FollowerHealth { id: from.id, failure: from.failure.unwrap_or_default() }
 }
 
 fn wire_digests(from: flux_records::Digests) -> wire::SetupDigests {

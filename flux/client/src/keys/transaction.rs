@@ -104,8 +104,7 @@ impl Transaction {
     /// Runs the operations. A failed check is not an [`Error`], so look at [`Answer::value`].
     pub async fn commit(self) -> Result<Answer<TransactionOutcome>, Error> {
         self.check()?;
-        let mut request = wire::TransactRequest::default();
-        request.operations = self.operations;
+        let mut request = wire::TransactRequest { operations: self.operations, ..Default::default() };
         (request.by, request.why) = self.keys.cause();
         let answer = self.keys.write(request, |it| (&mut it.client, &mut it.seq)).await?;
         Ok(Answer { revision: answer.value.revision, ..answer.map(outcome) })

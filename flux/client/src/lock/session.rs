@@ -86,8 +86,7 @@ impl Drop for Session {
 /// Renews the session until its lease is over. A renewal does not wait for the response to the last one, which would
 /// cost the lease a second round trip on a slow link.
 async fn renew(dispatcher: Arc<Dispatcher>, id: String, lease: Lease, ttl: Duration, created: Instant) {
-    let mut request = wire::RenewSessionRequest::default();
-    request.id = id;
+    let request = wire::RenewSessionRequest { id };
     let interval = RENEWAL_INTERVAL_MAX.min(ttl / RENEWALS_PER_TTL);
     let mut next = created + interval;
     let mut renewals = FuturesUnordered::<BoxFuture<'_, (Instant, Result<(), Error>)>>::new();

@@ -183,10 +183,12 @@ fn sample(target: &AttemptTarget, counts: AttemptCounts) -> wire::TrafficSample 
         (bucket.micros, bucket.count) = (micros, count);
         bucket
     };
-    let mut sample = wire::TrafficSample::default();
-    sample.service = target.service.to_string();
-    sample.version = target.version.to_string();
-    sample.instance_id = target.id.to_string();
+    let mut sample = wire::TrafficSample {
+        service: target.service.to_string(),
+        version: target.version.to_string(),
+        instance_id: target.id.to_string(),
+        ..Default::default()
+    };
     [sample.safe, sample.other, sample.repeats, sample.exempt] = counts.tallies.map(tally);
     sample.latency = counts.latency.into_iter().map(bucket).collect();
     sample.observations = counts.observations.as_deref().map(observations);

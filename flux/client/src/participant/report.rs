@@ -130,13 +130,16 @@ impl Report {
             if targets.len() > SELECTIVE_TARGETS_MAX || texts().any(|text| text.len() > SELECTIVE_BYTES_MAX) {
                 continue;
             }
-            let mut route = wire::SelectiveRoute::default();
-            route.name = name.to_owned();
-            route.service = service.to_owned();
+            let mut route = wire::SelectiveRoute {
+                name: name.to_owned(),
+                service: service.to_owned(),
+                ..Default::default()
+            };
             for (version, tag) in targets {
-                let mut target = wire::SelectiveTarget::default();
-                target.version = version.unwrap_or_default().to_owned();
-                target.tag = tag.unwrap_or_default().to_owned();
+                let target = wire::SelectiveTarget {
+                    version: version.unwrap_or_default().to_owned(),
+                    tag: tag.unwrap_or_default().to_owned(),
+                };
                 route.targets.push(target);
             }
             all.push(route);

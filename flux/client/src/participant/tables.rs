@@ -111,8 +111,8 @@ impl TablesReport {
     /// Returns the next changes to send, or `None` for a participant without features. Only the call that completes the
     /// changes carries the revisions.
     pub(super) fn take(&mut self) -> Option<wire::ReportRequest> {
-        let mut request = wire::ReportRequest::default();
-        request.features = self.features.iter().cloned().collect();
+        let mut request =
+            wire::ReportRequest { features: self.features.iter().cloned().collect(), ..Default::default() };
         request.listeners.clone_from(&self.listeners);
         request.closing = self.is_closing;
         if !self.is_retired {
@@ -132,8 +132,7 @@ impl TablesReport {
             request.problems.push(sent);
         }
         for (table, position) in &self.positions {
-            let mut sent = wire::TablePosition::default();
-            sent.table = table.as_str().to_owned();
+            let mut sent = wire::TablePosition { table: table.as_str().to_owned(), ..Default::default() };
             if let Some(position) = position.as_ref().filter(|_| self.changed.is_empty()) {
                 (sent.cluster_id, sent.revision) = (position.cluster_id.clone(), position.revision);
                 sent.history = self.histories.get(table).cloned().unwrap_or_default();

@@ -44,8 +44,8 @@ pub(crate) async fn response_timeout(dispatcher: &Dispatcher, service: &str) -> 
 
 /// Asks the balancers, because the registry does not know the routes in their files.
 async fn timeout_of_routes(dispatcher: &Dispatcher, service: &str) -> Option<Duration> {
-    let mut request = wire::ListReportsRequest::default();
-    request.table = Topic::Drains.table().as_str().to_owned();
+    let request =
+        wire::ListReportsRequest { table: Topic::Drains.table().as_str().to_owned(), ..Default::default() };
     let reports = dispatcher.call(request).await.ok()?.value.reports;
     let timeouts = reports.iter().flat_map(notices).filter_map(|notice| match notice {
         Notice::ResponseTimeout { service: name, timeout } if name == service => Some(timeout),
@@ -55,8 +55,7 @@ async fn timeout_of_routes(dispatcher: &Dispatcher, service: &str) -> Option<Dur
 }
 
 async fn timeout_of_setting(dispatcher: &Dispatcher, service: &str) -> Option<Duration> {
-    let mut request = wire::GetSettingsRequest::default();
-    request.service = service.to_owned();
+    let request = wire::GetSettingsRequest { service: service.to_owned() };
     let reply = dispatcher.call(request).await.ok()?.value;
     Some(Duration::from_millis(reply.settings?.response_timeout_ms.into()))
 }

@@ -13,11 +13,13 @@ use crate::{Barrier, BarrierReport, Error, Instance};
 impl Dispatcher {
     /// Returns a request that ignores `min_ready` and does not wait.
     pub(crate) fn retire(&self, id: &str, reg_rev: u64) -> wire::RetireRequest {
-        let mut request = wire::RetireRequest::default();
-        request.id = id.to_owned();
-        request.reg_rev = reg_rev;
-        request.deadline_ms = Some(0);
-        request.force = true;
+        let mut request = wire::RetireRequest {
+            id: id.to_owned(),
+            reg_rev,
+            deadline_ms: Some(0),
+            force: true,
+            ..Default::default()
+        };
         request.by.clone_from(&self.name);
         request.why = OWN_DRAIN_REASON.to_owned();
         request

@@ -18,9 +18,10 @@ pub fn read<'a>(
     service: Option<&str>,
     addresses: impl IntoIterator<Item = String>,
 ) -> LocalBoxFuture<'a, Result<Vec<Loss>, Error>> {
-    let mut request = ListLossesRequest::default();
-    request.service = service.unwrap_or_default().to_owned();
-    request.hosts = addresses.into_iter().filter(|address| !address.is_empty()).collect();
+    let request = ListLossesRequest {
+        service: service.unwrap_or_default().to_owned(),
+        hosts: addresses.into_iter().filter(|address| !address.is_empty()).collect(),
+    };
     Box::pin(async move {
         let end = Instant::now() + CONFIRMATION_WAIT;
         loop {

@@ -76,15 +76,17 @@ fn max_hold(text: &str) -> Result<Duration, String> {
 }
 
 pub(crate) async fn pause(session: &mut Session<'_>, what: &Pause) -> Result<(), CliError> {
-    let mut request = wire::SetPauseRequest::default();
-    request.max_hold_ms = Some(what.max_hold.as_millis() as u32);
+    let request =
+        wire::SetPauseRequest { max_hold_ms: Some(what.max_hold.as_millis() as u32), ..Default::default() };
     change(session, &what.target, ("pause", "paused"), request).await
 }
 
 pub(crate) async fn stop(session: &mut Session<'_>, what: &Stop) -> Result<(), CliError> {
-    let mut request = wire::SetPauseRequest::default();
-    request.message = what.message.clone().unwrap_or_default();
-    request.allow = what.allow.iter().map(|range| range.trim().to_owned()).collect();
+    let request = wire::SetPauseRequest {
+        message: what.message.clone().unwrap_or_default(),
+        allow: what.allow.iter().map(|range| range.trim().to_owned()).collect(),
+        ..Default::default()
+    };
     change(session, &what.target, ("stop", "stopped"), request).await
 }
 

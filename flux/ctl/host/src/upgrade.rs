@@ -174,8 +174,8 @@ async fn upgrade_services(
     let units =
         Box::pin(replace_supervisors(session, &Restarts { layout, turns: &turns, force }, services)).await;
     if needs_token && turns.client.is_some() {
-        let mut request = wire::RevokeServiceTokensRequest::default();
-        request.service = turn::SERVICE.to_owned();
+        let request =
+            wire::RevokeServiceTokensRequest { service: turn::SERVICE.to_owned(), ..Default::default() };
         // Its secret ends with this process, and the next upgrade revokes it too.
         let _ = Box::pin(session.call(request)).await;
     }

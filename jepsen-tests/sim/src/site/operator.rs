@@ -70,8 +70,7 @@ pub async fn list_hosts(site: &Site) {
     roles.extend(
         site.proxies.iter().filter(|proxy| proxy.is_of_host).map(|proxy| (proxy.party, ("lb", "balancer"))),
     );
-    let mut request = wire::RestoreRowsRequest::default();
-    request.table = "hosts".to_owned();
+    let mut request = wire::RestoreRowsRequest { table: "hosts".to_owned(), ..Default::default() };
     for (party, (prefix, role)) in roles {
         let (mut row, name) = (wire::TableRow::default(), format!("{prefix}-{}", party.0));
         row.key = format!("host/{name}");

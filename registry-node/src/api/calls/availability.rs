@@ -22,11 +22,9 @@ pub async fn list_losses(
     let losses =
         client.registry.losses(service_filter(request.service)?, request.hosts.into_iter().collect());
     let answer = Box::pin(losses).await?;
-    let mut response = pb::ListLossesResponse::default();
-    response.header = Some(header(&answer.header));
+    let mut response = pb::ListLossesResponse { header: Some(header(&answer.header)), ..Default::default() };
     for from in answer.value {
-        let mut to = pb::Loss::default();
-        to.service = from.service.to_string();
+        let mut to = pb::Loss { service: from.service.to_string(), ..Default::default() };
         to.set_need(match from.need {
             Need::Service => pb::loss::Need::Service,
             Need::Route | Need::TagRoute => pb::loss::Need::Route,
@@ -46,15 +44,17 @@ pub async fn list_absent_balancers(
     client: Client,
 ) -> Result<pb::ListAbsentBalancersResponse, Error> {
     let answer = Box::pin(client.registry.absent_balancers()).await?;
-    let mut response = pb::ListAbsentBalancersResponse::default();
-    response.header = Some(header(&answer.header));
+    let mut response =
+        pb::ListAbsentBalancersResponse { header: Some(header(&answer.header)), ..Default::default() };
     for from in answer.value {
-        let mut to = pb::AbsentBalancer::default();
-        to.id = from.id;
-        to.name = from.name;
-        to.stopped = from.is_stopped;
-        to.revision = from.since.revision;
-        to.absent_ms = access::now_ms().saturating_sub(from.since.at_ms);
+        let mut to = pb::AbsentBalancer {
+            id: from.id,
+            name: from.name,
+            stopped: from.is_stopped,
+            revision: from.since.revision,
+            absent_ms: access::now_ms().saturating_sub(from.since.at_ms),
+            ..Default::default()
+        };
         to.keeps_copies = !from.is_drained && u128::from(to.absent_ms) < REMOVE_AFTER.as_millis();
         response.balancers.push(to);
     }

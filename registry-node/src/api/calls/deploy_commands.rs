@@ -15,8 +15,8 @@ pub async fn abort_command(
     let (service, caller) = (ServiceName::new(request.service)?, client.caller(request.by, request.why)?);
     let abort = Request::AbortCommand { task: request.task };
     let answer = Box::pin(client.registry.change_deploys(service, abort, caller)).await?;
-    let mut response = pb::AbortCommandResponse::default();
-    response.header = Some(header(&answer.header));
+    let mut response =
+        pb::AbortCommandResponse { header: Some(header(&answer.header)), ..Default::default() };
     (response.task, response.host) = answer.value.command.map(|it| (it.task, it.host)).unwrap_or_default();
     Ok(response)
 }

@@ -1,4 +1,4 @@
-//! The `Deploys` service: the roster, the barriers, and the first form of the calls for service settings.
+//! The `Deploys` service: the roster and the barriers.
 
 use proto::registry::v1 as pb;
 use registry_catalog::{InstanceId, check_label, check_name};
@@ -8,7 +8,7 @@ use registry_core::{
 };
 use registry_deploys::barriers::Barrier;
 
-use super::{client::Client, settings};
+use super::client::Client;
 use crate::api::convert::{barriers as convert, header, reg_rev, service_filter};
 
 pub async fn join(request: pb::JoinRequest, client: Client) -> Result<pb::JoinResponse, Error> {
@@ -78,27 +78,6 @@ pub(super) async fn await_drain(
         Err(consensus::Error::Unknown { why: why.into() }.into())
     };
     client.stop.run_until_cancelled(Box::pin(drain)).await.unwrap_or_else(stopped).map(convert::drained)
-}
-
-pub async fn set_service_settings(
-    request: pb::SetServiceSettingsRequest,
-    client: Client,
-) -> Result<pb::ServiceSettingsResponse, Error> {
-    settings::update_settings(request.into(), client).await.map(Into::into)
-}
-
-pub async fn get_service_settings(
-    request: pb::GetServiceSettingsRequest,
-    client: Client,
-) -> Result<pb::ServiceSettingsResponse, Error> {
-    settings::get_settings(request.into(), client).await.map(Into::into)
-}
-
-pub async fn list_service_settings(
-    request: pb::ListServiceSettingsRequest,
-    client: Client,
-) -> Result<pb::ListServiceSettingsResponse, Error> {
-    settings::list_settings(request.into(), client).await.map(Into::into)
 }
 
 pub async fn wait_settings(

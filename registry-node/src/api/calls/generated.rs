@@ -55,15 +55,12 @@ pub(super) fn bind(served: &mut Served) {
     served.rest::<v1::AcknowledgeRequest, v1::AcknowledgeResponse, _>(&calls::DEPLOYS_ACKNOWLEDGE, deploys::acknowledge, Reads::All);
     served.grpc::<v1::DrainRequest, v1::BarrierResponse, _>(&calls::DEPLOYS_DRAIN, deploys::drain);
     served.rest::<v1::DrainRequest, v1::BarrierResponse, _>(&calls::DEPLOYS_DRAIN, deploys::drain, Reads::All);
-    served.grpc::<v1::GetServiceSettingsRequest, v1::ServiceSettingsResponse, _>(&calls::DEPLOYS_GET_SERVICE_SETTINGS, deploys::get_service_settings);
     served.grpc::<v1::JoinRequest, v1::JoinResponse, _>(&calls::DEPLOYS_JOIN, deploys::join);
     served.rest::<v1::JoinRequest, v1::JoinResponse, _>(&calls::DEPLOYS_JOIN, deploys::join, Reads::All);
     served.grpc::<v1::LeaveRequest, v1::LeaveResponse, _>(&calls::DEPLOYS_LEAVE, deploys::leave);
     served.rest::<v1::LeaveRequest, v1::LeaveResponse, _>(&calls::DEPLOYS_LEAVE, deploys::leave, Reads::All);
     served.grpc::<v1::ListParticipantsRequest, v1::ListParticipantsResponse, _>(&calls::DEPLOYS_LIST_PARTICIPANTS, deploys::list_participants);
     served.rest::<v1::ListParticipantsRequest, v1::ListParticipantsResponse, _>(&calls::DEPLOYS_LIST_PARTICIPANTS, deploys::list_participants, Reads::All);
-    served.grpc::<v1::ListServiceSettingsRequest, v1::ListServiceSettingsResponse, _>(&calls::DEPLOYS_LIST_SERVICE_SETTINGS, deploys::list_service_settings);
-    served.grpc::<v1::SetServiceSettingsRequest, v1::ServiceSettingsResponse, _>(&calls::DEPLOYS_SET_SERVICE_SETTINGS, deploys::set_service_settings);
     served.grpc::<v1::WaitReadyRequest, v1::BarrierResponse, _>(&calls::DEPLOYS_WAIT_READY, deploys::wait_ready);
     served.rest::<v1::WaitReadyRequest, v1::BarrierResponse, _>(&calls::DEPLOYS_WAIT_READY, deploys::wait_ready, Reads::All);
     served.grpc::<v1::WaitSettingsRequest, v1::BarrierResponse, _>(&calls::DEPLOYS_WAIT_SETTINGS, deploys::wait_settings);

@@ -176,9 +176,12 @@ pub async fn watch_keys(
     let source = Source { cluster_id: &request.cluster_id, history: Some(&request.history) };
     let watch = client.registry.watch_keys(selector, source, request.after_revision, wait, client.peer);
     let answer = client.until_shutdown(Box::pin(watch)).await?;
-    let mut response = pb::WatchKeysResponse::default();
-    response.header = Some(header(&answer.header));
-    (response.revision, response.compacted) = (answer.value.revision, answer.value.compacted);
+    let mut response = pb::WatchKeysResponse {
+        header: Some(header(&answer.header)),
+        revision: answer.value.revision,
+        compacted: answer.value.compacted,
+        ..Default::default()
+    };
     if !response.compacted {
         response.history = client.registry.history_position();
     }

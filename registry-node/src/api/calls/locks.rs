@@ -71,9 +71,11 @@ pub async fn list_sessions(
 ) -> Result<pb::ListSessionsResponse, Error> {
     let answer = client.registry.list_sessions(Consistency::Linearizable).await?;
     let mut rest = answer.value.value.iter().filter(|found| *found.id > *request.page_token);
-    let mut response = pb::ListSessionsResponse::default();
-    response.header = Some(header(&answer.header));
-    response.sessions = rest.by_ref().take(PAGE_SIZE).map(|found| session(found)).collect();
+    let mut response = pb::ListSessionsResponse {
+        header: Some(header(&answer.header)),
+        sessions: rest.by_ref().take(PAGE_SIZE).map(|found| session(found)).collect(),
+        ..Default::default()
+    };
     if let Some(last) = rest.next().and(response.sessions.last()) {
         response.next_page_token = last.id.clone();
     }
@@ -94,8 +96,7 @@ pub async fn acquire_lock(
         Box::pin(client.registry.acquire_lock(lock, client.caller(request.by, request.why)?, client.peer));
     let stopped = || consensus::Error::Unknown { why: "shutdown is in progress: repeat the call".into() };
     let answer = client.stop.run_until_cancelled(acquire).await.ok_or_else(stopped)??;
-    let mut response = pb::AcquireLockResponse::default();
-    response.header = Some(header(&answer.header));
+    let mut response = pb::AcquireLockResponse { header: Some(header(&answer.header)), ..Default::default() };
     match answer.value {
         Acquisition::Acquired { fence } => (response.acquired, response.fence) = (true, fence),
         Acquisition::Unavailable { reason, holder } => {
@@ -158,22 +159,24 @@ fn add_lock(response: &mut pb::ListLocksResponse, listed: ListedLock) {
     let ListedLock { key, state, since_ms, waiters, waiter_names } = listed;
     match state {
         LockState::Held { holder, fence } => {
-            let mut lock = pb::HeldLock::default();
-            lock.key = key.to_string();
-            lock.fence = fence;
-            lock.holder = Some(session(&holder));
-            lock.since_ms = since_ms.unwrap_or(0);
-            lock.waiters = waiters as u32;
-            lock.waiter_names = waiter_names;
+            let lock = pb::HeldLock {
+                key: key.to_string(),
+                fence,
+                holder: Some(session(&holder)),
+                since_ms: since_ms.unwrap_or(0),
+                waiters: waiters as u32,
+                waiter_names,
+            };
             response.locks.push(lock);
         }
         LockState::Delayed(length) => {
-            let mut lock = pb::DelayedLock::default();
-            lock.key = key.to_string();
-            lock.delay_ms = length.as_millis() as u32;
-            lock.since_ms = since_ms.unwrap_or(0);
-            lock.waiters = waiters as u32;
-            lock.waiter_names = waiter_names;
+            let lock = pb::DelayedLock {
+                key: key.to_string(),
+                delay_ms: length.as_millis() as u32,
+                since_ms: since_ms.unwrap_or(0),
+                waiters: waiters as u32,
+                waiter_names,
+            };
             response.delayed.push(lock);
         }
     }

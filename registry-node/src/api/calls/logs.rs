@@ -18,8 +18,8 @@ pub async fn list_log_sources(
     client: Client,
 ) -> Result<pb::ListLogSourcesResponse, Error> {
     let answer = Box::pin(client.registry.log_sources(ServiceName::new(request.service)?)).await?;
-    let mut response = pb::ListLogSourcesResponse::default();
-    response.header = Some(header(&answer.header));
+    let mut response =
+        pb::ListLogSourcesResponse { header: Some(header(&answer.header)), ..Default::default() };
     for LogSource { id, host } in answer.value {
         let mut source = pb::LogSource::default();
         (source.id, source.host) = (id, host);
@@ -33,10 +33,10 @@ pub async fn read_logs(request: pb::ReadLogsRequest, client: Client) -> Result<p
     let read =
         Box::pin(client.registry.read_logs(ServiceName::new(request.service)?, request.id, request.position));
     let answer = client.until_shutdown(read).await?;
-    let mut response = pb::ReadLogsResponse::default();
-    response.header = Some(header(&answer.header));
-    response.page = answer.value.and_then(|page| pb::LogPage::decode(page.as_slice()).ok());
-    Ok(response)
+    Ok(pb::ReadLogsResponse {
+        header: Some(header(&answer.header)),
+        page: answer.value.and_then(|page| pb::LogPage::decode(page.as_slice()).ok()),
+    })
 }
 
 pub async fn serve_logs(
@@ -51,8 +51,7 @@ pub async fn serve_logs(
     let wait = Duration::from_millis(request.wait_ms.into());
     let answer =
         client.until_shutdown(Box::pin(client.registry.serve_logs(service, source, page, wait))).await?;
-    let mut response = pb::ServeLogsResponse::default();
-    response.header = Some(header(&answer.header));
+    let mut response = pb::ServeLogsResponse { header: Some(header(&answer.header)), ..Default::default() };
     if let Some(query) = answer.value {
         // JSON's escapes can double the text.
         response.bytes_max = PAGE_BYTES_MAX.min(client.api.limits.message_bytes_max / 3) as u32;

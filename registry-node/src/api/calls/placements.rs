@@ -38,8 +38,8 @@ pub async fn list_unserved_routes(
     client: Client,
 ) -> Result<pb::ListUnservedRoutesResponse, Error> {
     let answer = Box::pin(client.registry.unserved_routes()).await?;
-    let mut response = pb::ListUnservedRoutesResponse::default();
-    response.header = Some(header(&answer.header));
+    let mut response =
+        pb::ListUnservedRoutesResponse { header: Some(header(&answer.header)), ..Default::default() };
     for from in answer.value {
         let mut to = pb::UnservedRoutes::default();
         (to.service, to.count, to.problem) = (from.service.to_string(), from.count, from.problem);

@@ -99,8 +99,7 @@ pub async fn list_routes(
     };
     let Answer { header: read, value: mut rows } = client.registry.routes(query.clone()).await?;
     let reports = client.registry.reports(Some(Table::Routes), &query.prefix()).await?.value;
-    let mut response = pb::ListRoutesResponse::default();
-    response.header = Some(header(&read));
+    let mut response = pb::ListRoutesResponse { header: Some(header(&read)), ..Default::default() };
     if rows.len() > limit {
         rows.truncate(limit);
         response.next_page_token = rows[limit - 1].0.to_string();

@@ -1,4 +1,4 @@
-//! The `Settings` service. The older calls of `Deploys` use the same functions.
+//! The `Settings` service.
 
 use std::time::Duration;
 
@@ -91,9 +91,10 @@ fn response(
     service: &ServiceName,
     answer: &Answer<Revised<registry_catalog::Settings>>,
 ) -> pb::SettingsResponse {
-    let mut response = pb::SettingsResponse::default();
-    response.header = Some(header(&answer.header));
-    response.settings = Some(entry(service, &answer.value.settings, &answer.value));
-    response.settings_revision = answer.value.revision;
-    response
+    pb::SettingsResponse {
+        header: Some(header(&answer.header)),
+        settings: Some(entry(service, &answer.value.settings, &answer.value)),
+        settings_revision: answer.value.revision,
+        ..Default::default()
+    }
 }

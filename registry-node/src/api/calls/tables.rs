@@ -45,10 +45,11 @@ pub async fn write_rows(
     let writes = request.writes.into_iter().map(convert::write).collect::<Result<_, _>>()?;
     let caller = client.numbered_caller(request.by, request.why, request.client, request.seq)?;
     let answer = client.registry.write_own_rows(request.table.parse()?, writes, caller).await?;
-    let mut response = pb::WriteRowsResponse::default();
-    response.header = Some(header(&answer.header));
-    (response.table_revision, response.mod_revs) = (answer.value.revision, answer.value.mod_revs);
-    Ok(response)
+    Ok(pb::WriteRowsResponse {
+        header: Some(header(&answer.header)),
+        table_revision: answer.value.revision,
+        mod_revs: answer.value.mod_revs,
+    })
 }
 
 pub async fn restore_rows(
@@ -74,10 +75,11 @@ pub async fn restore_rows(
             registry.restore_rows(table?, rows.into_iter().map(write).collect(), replace, caller).await?
         }
     };
-    let mut response = pb::RestoreRowsResponse::default();
-    response.header = Some(header(&answer.header));
-    (response.restored, response.skipped) = (answer.value.restored, answer.value.skipped);
-    Ok(response)
+    Ok(pb::RestoreRowsResponse {
+        header: Some(header(&answer.header)),
+        restored: answer.value.restored,
+        skipped: answer.value.skipped,
+    })
 }
 
 pub async fn wait_table(
@@ -92,9 +94,11 @@ pub async fn wait_table(
     let barrier = TableBarrier { table, revision, feature, keys, strict };
     let wait = client.registry.wait_table(barrier, deadline(request.deadline_ms)?);
     let answer = client.until_shutdown(Box::pin(wait)).await?;
-    let mut response = pb::WaitTableResponse::default();
-    response.header = Some(header(&answer.header));
-    response.failed = unconfirmed(answer.value.failed);
+    let mut response = pb::WaitTableResponse {
+        header: Some(header(&answer.header)),
+        failed: unconfirmed(answer.value.failed),
+        ..Default::default()
+    };
     let barrier = verdict(Answer { header: answer.header, value: answer.value.verdict });
     response.barrier = Some(pb::BarrierResponse { header: None, ..barrier });
     Ok(response)
@@ -122,8 +126,8 @@ pub async fn list_reports(
     let table = Some(&request.table).filter(|name| !name.is_empty()).map(|name| name.parse()).transpose()?;
     convert::check_keys(std::slice::from_ref(&request.prefix))?;
     let answer = client.registry.reports(table, &request.prefix).await?;
-    let mut response = pb::ListReportsResponse::default();
-    response.header = Some(header(&answer.header));
-    response.reports = answer.value.into_iter().map(|it| convert::report(it, &answer.header)).collect();
-    Ok(response)
+    Ok(pb::ListReportsResponse {
+        header: Some(header(&answer.header)),
+        reports: answer.value.into_iter().map(|it| convert::report(it, &answer.header)).collect(),
+    })
 }

@@ -26,21 +26,22 @@ pub async fn list_traffic(
     }
     let filter = TrafficFilter { service: service_filter(service)?, instances, history };
     let Answer { header: head, value: list } = client.registry.traffic(filter).await?;
-    let mut response = pb::ListTrafficResponse::default();
-    response.header = Some(header(&head));
-    response.services =
-        list.services.into_iter().map(|traffic| service_traffic(traffic, list.since_ms)).collect();
-    (response.since_ms, response.now_ms) = (list.since_ms, list.now_ms);
-    (response.step_ms, response.more) = (STEP.as_millis() as u32, list.more);
-    Ok(response)
+    Ok(pb::ListTrafficResponse {
+        header: Some(header(&head)),
+        services: list.services.into_iter().map(|traffic| service_traffic(traffic, list.since_ms)).collect(),
+        since_ms: list.since_ms,
+        now_ms: list.now_ms,
+        step_ms: STEP.as_millis() as u32,
+        more: list.more,
+    })
 }
 
 fn service_traffic(traffic: ServiceTraffic, since_ms: u64) -> pb::ServiceTraffic {
-    let point = |Point { step, tally, p95 }| {
-        let mut point = pb::TrafficPoint::default();
-        point.at_ms = since_ms + (STEP * step).as_millis() as u64;
-        (point.attempts, point.failures, point.p95_ms) = (tally.attempts, tally.failures, p95.map(millis));
-        point
+    let point = |Point { step, tally, p95 }| pb::TrafficPoint {
+        at_ms: since_ms + (STEP * step).as_millis() as u64,
+        attempts: tally.attempts,
+        failures: tally.failures,
+        p95_ms: p95.map(millis),
     };
     let mut out = pb::ServiceTraffic::default();
     (out.service, out.summary) = (traffic.service.to_string(), Some(summary(&traffic.summary)));

@@ -192,7 +192,7 @@ fn other_messages_follow_the_same_rules() {
         describe(from_both::<pb::DrainRequest>("force=FALSE", r#"{"deadlineMs":null}"#)),
         describe(from_both::<pb::DrainRequest>("force=", "")),
         describe(from_both::<pb::DrainRequest>("", r#"{"deadline":5}"#)),
-        describe(from_both::<pb::SetServiceSettingsRequest>("", r#"{"traffic":{"v1":9e1,"v2":"10"}}"#)),
+        describe(from_both::<pb::UpdateSettingsRequest>("", r#"{"traffic":{"v1":9e1,"v2":"10"}}"#)),
         describe(from_both::<pb::TransferLeadershipRequest>("", r#"{"to":2}"#)),
         describe(from_both::<pb::TransferLeadershipRequest>("node=2", "")),
         describe(from_both::<pb::TransferLeadershipRequest>("", r#"{"too":2}"#)),

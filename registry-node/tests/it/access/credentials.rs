@@ -207,9 +207,9 @@ async fn a_running_node_is_secured_by_reloads() {
 async fn grpc_timeout_ends_calls_and_streams() {
     let cluster = Cluster::start(1, &[]).await;
     let node = Http::new(&cluster.nodes[0].grpc);
-    let poll = pb::ListServiceSettingsRequest { after_revision: 0, wait_ms: 60_000 }.encode_to_vec();
+    let poll = pb::ListSettingsRequest { wait_ms: 60_000, ..Default::default() }.encode_to_vec();
     for (method, message, limit, status) in [
-        ("Deploys/ListServiceSettings", &poll, "100m", "4"),
+        ("Settings/ListSettings", &poll, "100m", "4"),
         ("Registry/Watch", &watch_request(), "200m", "4"),
         ("Admin/Members", &Vec::new(), "99999999H", "0"),
         ("Admin/Members", &Vec::new(), "5s", "3"),

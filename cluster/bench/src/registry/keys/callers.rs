@@ -113,8 +113,7 @@ impl KeyCaller {
         let found = match &mut self.connection {
             Connection::Sdk(keys) => keys.get(&key).await?.value.is_some(),
             Connection::Unary(client) => {
-                let mut request = pb::GetKeyRequest::default();
-                request.key = key;
+                let request = pb::GetKeyRequest { key, ..Default::default() };
                 client.get_key(request).await?.into_inner().entry.is_some()
             }
             Connection::Etcd(client) => client.get(key.into_bytes()).await?,

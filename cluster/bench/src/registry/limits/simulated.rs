@@ -15,7 +15,9 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use http::uri::PathAndQuery;
 use proto::registry::v1 as pb;
-use proto::registry::v1::{acknowledge_response::Result as Receipt, deploys_client::DeploysClient};
+use proto::registry::v1::{
+    acknowledge_response::Result as Receipt, deploys_client::DeploysClient, settings_client::SettingsClient,
+};
 use tokio::{
     sync::{Semaphore, watch},
     task::JoinSet,
@@ -130,17 +132,16 @@ impl Balancer {
     }
 
     /// Makes one call to the leader. After a failure it pauses, turns to the next node and returns `None`.
-    async fn call<T, F>(&self, send: impl FnOnce(DeploysClient<Channel>) -> F) -> Option<T>
+    async fn call<T, F>(&self, send: impl FnOnce(Channel) -> F) -> Option<T>
     where
         F: Future<Output = Result<Response<T>, Status>>,
     {
         let node = self.leader.load(Ordering::Relaxed);
-        let error =
-            match timeout(TIMEOUT, Box::pin(send(DeploysClient::new(self.nodes[node].1.clone())))).await {
-                Ok(Ok(response)) => return Some(response.into_inner()),
-                Ok(Err(status)) => status.to_string(),
-                Err(_) => format!("no response within {TIMEOUT:?}"),
-            };
+        let error = match timeout(TIMEOUT, Box::pin(send(self.nodes[node].1.clone()))).await {
+            Ok(Ok(response)) => return Some(response.into_inner()),
+            Ok(Err(status)) => status.to_string(),
+            Err(_) => format!("no response within {TIMEOUT:?}"),
+        };
         // Another call may already have found the new leader.
         let _ = self.leader.compare_exchange(
             node,
@@ -168,7 +169,9 @@ impl Balancer {
     async fn join(&self) {
         loop {
             let request = pb::JoinRequest { id: self.id(), name: self.id(), service: String::new() };
-            if let Some(response) = self.call(|mut client| async move { client.join(request).await }).await {
+            if let Some(response) =
+                self.call(|channel| async move { DeploysClient::new(channel).join(request).await }).await
+            {
                 return self.follow_leader(response.header.as_ref());
             }
         }
@@ -187,7 +190,9 @@ impl Balancer {
                 ..Default::default()
             };
             base_seq = 0;
-            let response = self.call(|mut client| async move { client.acknowledge(request).await }).await;
+            let response = self
+                .call(|channel| async move { DeploysClient::new(channel).acknowledge(request).await })
+                .await;
             let Some(response) = response else { continue };
             self.follow_leader(response.header.as_ref());
             match response.result() {
@@ -202,9 +207,10 @@ impl Balancer {
     }
 
     async fn poll_settings(&self) {
-        let request = pb::ListServiceSettingsRequest { after_revision: 0, wait_ms: SETTINGS_WAIT_MS };
         loop {
-            self.call(|mut client| async move { client.list_service_settings(request).await }).await;
+            let request = pb::ListSettingsRequest { wait_ms: SETTINGS_WAIT_MS, ..Default::default() };
+            self.call(|channel| async move { SettingsClient::new(channel).list_settings(request).await })
+                .await;
         }
     }
 

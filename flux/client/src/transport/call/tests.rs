@@ -7,9 +7,8 @@ use super::*;
 fn rest_requests_keep_their_form() {
     let (id, consistency) = (|| "a/b c".to_owned(), wire::Consistency::Stale.into());
     let instance = Some(wire::Instance { id: id(), ..Default::default() });
-    let mut settings = wire::UpdateSettingsRequest::default();
-    settings.service = "web".into();
-    settings.min_ready = Some(0);
+    let settings =
+        wire::UpdateSettingsRequest { service: "web".into(), min_ready: Some(0), ..Default::default() };
     let requests: [&dyn Request; 9] = [
         &wire::RegisterRequest { instance, expected_revision: Some(0), ..Default::default() },
         &wire::HeartbeatRequest { beats: vec![wire::Beat { id: id(), reg_rev: 7 }] },

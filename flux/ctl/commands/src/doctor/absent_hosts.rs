@@ -128,11 +128,13 @@ mod tests {
             (State::Drained, false, "node copy route shared unplaced"),
             (State::Degraded, false, "node copy route shared unplaced"),
         ] {
-            let mut host = HostStatus::default();
-            host.name = "b".to_owned();
-            host.addresses = vec!["10.0.0.2".to_owned()];
-            host.may_be_absent = may_be_absent;
-            host.set_state(state);
+            let host = HostStatus {
+                name: "b".to_owned(),
+                addresses: vec!["10.0.0.2".to_owned()],
+                may_be_absent,
+                state: state.into(),
+                ..Default::default()
+            };
             let problem = |(check, about)| Finding {
                 check,
                 about,

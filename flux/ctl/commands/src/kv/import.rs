@@ -81,10 +81,7 @@ async fn plan(
     let Some(prefix) = common_prefix(&entries) else { return Ok(Vec::new()) };
     let live = session.client.keys().list_without_values(&prefix).await;
     let live = live.map_err(|error| failed(NOTHING, error))?.value;
-    let mut request = wire::ListKeysRequest::default();
-    request.prefix = prefix;
-    request.keys_only = true;
-    request.page_size = 1;
+    let request = wire::ListKeysRequest { prefix, keys_only: true, page_size: 1, ..Default::default() };
     let store = session.call(request).await.map_err(|error| failed(NOTHING, error))?.value;
     let growth = |(key, content): &(String, Content)| match live
         .binary_search_by(|entry| entry.key.cmp(key))

@@ -101,10 +101,12 @@ fn delayed_fields(lock: wire::DelayedLock) -> Value {
 }
 
 pub(super) async fn end_session(session: &mut Session<'_>, id: &str, why: &str) -> Result<(), CliError> {
-    let mut request = wire::EndSessionRequest::default();
-    request.id = id.to_owned();
-    request.by = session.actor();
-    request.why = why.to_owned();
+    let request = wire::EndSessionRequest {
+        id: id.to_owned(),
+        by: session.actor(),
+        why: why.to_owned(),
+        ..Default::default()
+    };
     let answer = session.call(request).await.map_err(|error| failed("cannot end the session", error))?;
     if !answer.value.found {
         return Err(CliError::NotFound {

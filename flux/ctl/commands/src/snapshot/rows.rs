@@ -127,9 +127,8 @@ async fn keep_skipped_policies(job: &mut Job<'_, '_>, file: &mut BackupFile) -> 
 pub(super) async fn record_source(job: &mut Job<'_, '_>) -> Result<(), CliError> {
     let both = &job.rules.both;
     let source = DataSource { cluster_id: both.saved.cluster_id.clone(), index: both.saved_index };
-    let mut row = wire::TableRow::default();
-    row.key = DataSource::KEY.to_owned();
-    row.value = source.encode();
+    let row =
+        wire::TableRow { key: DataSource::KEY.to_owned(), value: source.encode(), ..Default::default() };
     let mut batch = Batch::new(Table::Hosts, true);
     batch.push(job, row).await?;
     batch.send(job).await

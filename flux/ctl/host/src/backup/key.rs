@@ -101,8 +101,7 @@ pub(super) fn read_private(path: &Path) -> Result<Vec<Identity>, CliError> {
 
 /// Tells the registry the result of a daily backup, for `doctor` and the alerts. A node adds its key, for new hosts.
 pub(super) async fn report(session: &Session<'_>, layout: &Layout, record: &Record, succeeded: bool) {
-    let mut request = wire::ReportBackupRequest::default();
-    request.succeeded = Some(succeeded);
+    let mut request = wire::ReportBackupRequest { succeeded: Some(succeeded), ..Default::default() };
     if succeeded && record.has(NODE) {
         request.public_key = first_public(&layout.read(BACKUP_RECIPIENTS).ok().flatten().unwrap_or_default());
     }

@@ -103,9 +103,11 @@ async fn rotate(
     changes.directory(layout::NODE_SECRETS, 0o750, None, Some(layout::NODE_USER))?;
     let older = layout.read(BACKUP_KEY)?.unwrap_or_default();
     key::write(layout, BACKUP_KEY, &(key::generate() + &older), 0o600)?;
-    let mut request = wire::ReportBackupRequest::default();
-    request.public_key = key::own_public(layout)?;
-    request.rotates = true;
+    let request = wire::ReportBackupRequest {
+        public_key: key::own_public(layout)?,
+        rotates: true,
+        ..Default::default()
+    };
     let cluster = key::call(session, layout, &layout.endpoints()?, request.clone()).await?;
     if cluster.public_key != request.public_key {
         let what = "the registry has not stored the new backup key".to_owned();

@@ -127,8 +127,10 @@ impl Invitation {
 
     /// Returns the request that stores the invitation, without its roles and limits. Call it only once: the nonce is fixed.
     pub(crate) fn request(&self, shared: Option<&Shared>) -> Result<wire::CreateInvitationRequest, CliError> {
-        let mut request = wire::CreateInvitationRequest::default();
-        request.secret_sha256 = secret::hash(&self.secret());
+        let mut request = wire::CreateInvitationRequest {
+            secret_sha256: secret::hash(&self.secret()),
+            ..Default::default()
+        };
         let Some(shared) = shared else { return Ok(request) };
         request.automatic_certificates = shared.acme.is_some();
         request.sealed = serde_json::to_vec(shared).expect("the settings are valid JSON");

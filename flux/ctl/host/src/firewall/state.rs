@@ -39,8 +39,7 @@ pub(super) struct Cluster {
 
 impl Cluster {
     pub async fn fetch(client: &Client) -> Result<Cluster, Error> {
-        let mut request = wire::ListHostsRequest::default();
-        request.brief = true;
+        let request = wire::ListHostsRequest { brief: true, ..Default::default() };
         let hosts = Box::pin(internal::call(client, request)).await?.value.hosts;
         let hosts = hosts.iter().filter_map(|host| host.address.parse().ok()).collect();
         let services = Box::pin(client.settings()).await?.value.services;

@@ -9,8 +9,7 @@ use crate::{CliError, Session};
 /// Returns each host's name, address, roles and services, for which the grant `read` is enough.
 pub fn fetch_brief<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Result<Vec<wire::Host>, Error>> {
     Box::pin(async move {
-        let mut request = wire::ListHostsRequest::default();
-        request.brief = true;
+        let request = wire::ListHostsRequest { brief: true, ..Default::default() };
         Ok(Box::pin(session.call(request)).await?.value.hosts)
     })
 }
@@ -18,9 +17,7 @@ pub fn fetch_brief<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Result<Ve
 /// Returns the state of each host, or none if the registry cannot be asked.
 pub fn states<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Vec<wire::HostStatus>> {
     Box::pin(async move {
-        let mut request = wire::ListHostsRequest::default();
-        request.brief = true;
-        request.states = true;
+        let request = wire::ListHostsRequest { brief: true, states: true };
         Box::pin(session.call(request)).await.map(|answer| answer.value.states).unwrap_or_default()
     })
 }

@@ -66,10 +66,12 @@ fn withheld(position: u64) -> LogPage {
     page.next = position.max(1);
     page.end = page.next;
     if position == 0 {
-        let mut entry = LogEntry::default();
-        entry.at_ms = unix_ms(SystemTime::now());
-        "registryctl".clone_into(&mut entry.copy);
-        WITHHELD.clone_into(&mut entry.text);
+        let entry = LogEntry {
+            at_ms: unix_ms(SystemTime::now()),
+            copy: "registryctl".to_owned(),
+            text: WITHHELD.to_owned(),
+            ..Default::default()
+        };
         page.entries.push(entry);
     }
     page

@@ -85,9 +85,12 @@ impl Registry {
             writes.push(rows::put(CLUSTER, &cluster, mod_rev));
             Ok((row.invitation.clone(), writes))
         };
-        let mut response = pb::CreateInvitationResponse::default();
-        response.invitation = Some(self.update_hosts(core, "create_invitation", &caller, decide).await?);
-        (response.endpoints, response.ca_sha256) = (core.endpoints(), TokenHash::of(ca).to_hex());
+        let response = pb::CreateInvitationResponse {
+            invitation: Some(self.update_hosts(core, "create_invitation", &caller, decide).await?),
+            endpoints: core.endpoints(),
+            ca_sha256: TokenHash::of(ca).to_hex(),
+            ..Default::default()
+        };
         Ok(core.answer(response))
     }
 
@@ -99,8 +102,10 @@ impl Registry {
     ) -> Result<Answer<pb::RevokeInvitationResponse>, Error> {
         let core = self.authorize("revoke_invitation", Need::Admin)?;
         core.host_files()?;
-        let mut response = pb::RevokeInvitationResponse::default();
-        response.found = self.mark_revoked(core, id, &caller).await?;
+        let response = pb::RevokeInvitationResponse {
+            found: self.mark_revoked(core, id, &caller).await?,
+            ..Default::default()
+        };
         Ok(core.answer(response))
     }
 
@@ -244,11 +249,18 @@ pub(super) fn new_invitation(
     }
     grants_for(Role::Register, "services", services)?;
     grants_for(Role::Route, "routes", routes)?;
-    let mut invitation = pb::Invitation::default();
-    invitation.id = id_of(&sha256);
-    invitation.roles =
-        ROLES.into_iter().chain([INTERNAL]).filter(|role| has(roles, role)).map(str::to_owned).collect();
-    (invitation.services, invitation.routes) = (services.clone(), routes.clone());
+    let mut invitation = pb::Invitation {
+        id: id_of(&sha256),
+        roles: ROLES
+            .into_iter()
+            .chain([INTERNAL])
+            .filter(|role| has(roles, role))
+            .map(str::to_owned)
+            .collect(),
+        services: services.clone(),
+        routes: routes.clone(),
+        ..Default::default()
+    };
     confine(&mut invitation);
     (invitation.uses, invitation.expires_at_ms) = (*uses, now_ms.saturating_add(*ttl_ms));
     identity.clone_into(&mut invitation.created_by);

@@ -158,11 +158,12 @@ fn restored_host_gets_what_both_its_invitation_and_its_backup_allow() {
     // A host is written as its roles, services and routes, with `|` between them.
     let parse = |text: &str| {
         let mut lists = text.split('|').map(|list| list.split_whitespace().map(str::to_owned).collect());
-        let mut host = pb::Host::default();
-        host.roles = lists.next().unwrap_or_default();
-        host.services = lists.next().unwrap_or_default();
-        host.routes = lists.next().unwrap_or_default();
-        host
+        pb::Host {
+            roles: lists.next().unwrap_or_default(),
+            services: lists.next().unwrap_or_default(),
+            routes: lists.next().unwrap_or_default(),
+            ..Default::default()
+        }
     };
     for (invited, former, expected) in [
         ("node balancer services", "services|blog|blog.test", Some("services|blog|blog.test")),

@@ -35,10 +35,12 @@ pub fn entries(
     let balancers: Vec<&ParticipantReport> = reports.iter().filter(|report| is_present(report)).collect();
     let (scheme, port) = listener(&balancers);
     let stored = |(key, row): &(Arc<str>, Row)| {
-        let mut entry = pb::RouteEntry::default();
-        entry.service = Table::Routes.service_of(key).unwrap_or_default().to_owned();
-        (entry.source, entry.definition) =
-            ("registry".to_owned(), String::from_utf8_lossy(&row.value).into_owned());
+        let mut entry = pb::RouteEntry {
+            service: Table::Routes.service_of(key).unwrap_or_default().to_owned(),
+            source: "registry".to_owned(),
+            definition: String::from_utf8_lossy(&row.value).into_owned(),
+            ..Default::default()
+        };
         match StoredRoute::from_json(&entry.service, &entry.definition) {
             Ok(route) => {
                 (entry.name, entry.action) = (route.name().to_owned(), route.action());

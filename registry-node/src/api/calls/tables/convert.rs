@@ -154,11 +154,13 @@ pub fn report(report: ParticipantReport, header: &Header) -> pb::ParticipantRepo
         });
         problem
     };
-    let mut converted = pb::ParticipantReport::default();
-    converted.participant = Some(participant(report.status, header.revision));
-    (converted.reported, converted.more_problems) = (report.reported, report.more_problems);
-    (converted.features, converted.listeners) = (report.features, report.listeners);
-    converted.tables = report.tables.into_iter().map(position).collect();
-    converted.problems = report.problems.into_iter().map(problem).collect();
-    converted
+    pb::ParticipantReport {
+        participant: Some(participant(report.status, header.revision)),
+        reported: report.reported,
+        more_problems: report.more_problems,
+        features: report.features,
+        listeners: report.listeners,
+        tables: report.tables.into_iter().map(position).collect(),
+        problems: report.problems.into_iter().map(problem).collect(),
+    }
 }

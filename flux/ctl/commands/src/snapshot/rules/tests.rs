@@ -44,10 +44,7 @@ fn comparison(origin: Origin) -> Comparison {
 }
 
 fn row(key: &str, value: &str) -> wire::TableRow {
-    let mut row = wire::TableRow::default();
-    row.key = key.to_owned();
-    row.value = value.into();
-    row
+    wire::TableRow { key: key.to_owned(), value: value.into(), ..Default::default() }
 }
 
 fn instance(tags: &[&str]) -> wire::Instance {
