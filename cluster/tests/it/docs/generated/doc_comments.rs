@@ -49,7 +49,7 @@ fn balancer_keys_are_current() {
         Regex::new(r"(?s)deny_unknown_fields[^{]*struct (\w+) \{\n(.*?)\n\}").expect("a valid pattern");
     let rename = Regex::new(r#"rename = "(\w+)""#).expect("the pattern is valid");
     let mut blocks = Vec::new();
-    let places = ["balancer/src/config", "flux/support/routes/src"];
+    let places = ["balancer/src/config", "proto/routes/src"];
     for file in files().iter().filter(|file| places.iter().any(|place| file.starts_with(place))) {
         let source = fs::read_to_string(root().join(file)).expect("the file is readable");
         for (_, [name, body]) in block.captures_iter(&source).map(|found| found.extract()) {
