@@ -38,7 +38,7 @@ suites_of_path() {
         flux/ctl/*) echo "${checked[@]}" systemd docker ;;
         flux/examples/languages/*) echo languages ui ;;
         flux/examples/* | cluster/examples/*) echo system ;;
-        registry-node/key-checker/*) echo system simulation faults ;;
+        jepsen-tests/key-checker/*) echo system simulation faults ;;
         jepsen-tests/sim/*) echo simulation ;;
         jepsen-tests/*) echo system faults ;;
         registry-node/ui/*) echo ui ;;
