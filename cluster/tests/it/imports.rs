@@ -56,8 +56,8 @@ fn balancer_does_not_depend_on_the_command_line() {
 #[test]
 fn commands_and_supervisor_do_not_depend_on_each_other() {
     for package in ["flux/ctl/commands", "flux/ctl/supervisor"] {
-        let used: Vec<_> =
-            dependencies(package).into_iter().filter(|it| it.starts_with("flux/ctl")).collect();
+        let is_other_part = |used: &&str| used.starts_with("flux/ctl") && !used.starts_with(package);
+        let used: Vec<_> = dependencies(package).into_iter().filter(is_other_part).collect();
         assert_eq!(used, ["flux/ctl/session"], "{package}");
     }
 }

@@ -1,4 +1,4 @@
-//! The supervisor's loop. It feeds the [`HostPlan`] the registry's assignments, the events of the copies and the requests for a
+//! The supervisor's loop. It feeds the [`Plan`] the registry's assignments, the events of the copies and the requests for a
 //! reload, carries out its actions, and publishes its state.
 
 mod actions;
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use flux_client::internal::lengthen;
 use flux_client::{Assignment, Follower};
 use flux_input::command;
-use flux_plan::HostPlan;
+use flux_plan::Plan;
 use flux_records::follow::Report;
 use flux_runtime::systemd;
 use flux_session::{CliError, Session};
@@ -59,7 +59,7 @@ struct Supervisor<'a, 's> {
     follower: Follower,
     /// With `--follow`, it has `{version}` in it.
     launch: Launch,
-    plan: HostPlan,
+    plan: Plan,
     /// The last one that the plan has been given.
     assignment: Option<Assignment>,
     releases: BTreeMap<u64, Loaded>,
@@ -129,7 +129,7 @@ pub(crate) async fn run(
         context: Context { session, family, machine, host: name, id: 0, events: sender },
         follower,
         launch,
-        plan: HostPlan::new(settings, &version),
+        plan: Plan::new(settings, &version),
         assignment: None,
         releases: BTreeMap::new(),
         copies: BTreeMap::new(),

@@ -11,7 +11,7 @@ use super::*;
 #[derive(Default)]
 pub(super) struct Supervisor {
     id: String,
-    pub plan: plan::HostPlan,
+    pub plan: plan::Plan,
     pending: Vec<Action>,
     versions: BTreeMap<u64, String>,
     /// The actions that fail, and those that do not end, as in [`World::events`] without the host.
@@ -43,7 +43,7 @@ impl World {
 
     /// Starts a supervisor, in place of the one that the host had.
     pub(super) fn boot(&mut self, name: &'static str, profile: &Profile) {
-        let plan = plan::HostPlan::new(
+        let plan = plan::Plan::new(
             Settings { profile: profile.clone(), restarts: true, ..Settings::default() },
             &profile.version,
         );

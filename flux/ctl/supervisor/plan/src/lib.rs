@@ -7,7 +7,7 @@
 //! steps, and `room` has the requests held while copies that cannot overlap change places. `kept` decides which replaced
 //! copies keep running for a lost balancer, and `hangs` replaces a copy that no longer responds.
 //!
-//! After each input, and at [`HostPlan::wake_at`], carry out [`HostPlan::actions`] and then send [`HostPlan::report`].
+//! After each input, and at [`Plan::wake_at`], carry out [`Plan::actions`] and then send [`Plan::report`].
 
 mod action;
 mod copies;
@@ -51,7 +51,7 @@ const NOTES_MAX: usize = ENTRIES_MAX - 1;
 
 /// The copies of one supervisor, and what they should be.
 #[derive(Default)]
-pub struct HostPlan {
+pub struct Plan {
     settings: Settings,
     assignment: Assignment,
     /// Those of the assignment, or the defaults.
@@ -130,10 +130,10 @@ impl PlannedCopy {
     }
 }
 
-impl HostPlan {
+impl Plan {
     /// Creates a plan that runs `version` until the registry names another. If that is empty, a follower waits.
-    pub fn new(settings: Settings, version: &str) -> HostPlan {
-        let mut plan = HostPlan { settings, ..HostPlan::default() };
+    pub fn new(settings: Settings, version: &str) -> Plan {
+        let mut plan = Plan { settings, ..Plan::default() };
         if plan.profile().fixed || !version.is_empty() {
             plan.wanted = Some(plan.add_release(version, Cause::Start));
         }
@@ -247,7 +247,7 @@ impl HostPlan {
     }
 
     /// Notes that the work for the release `id` has failed, or that the copy `id` did not start or has exited. Such a copy
-    /// counts as stopping until it has [ended](HostPlan::ended).
+    /// counts as stopping until it has [ended](Plan::ended).
     pub fn failed(&mut self, id: u64, failure: Failure, now: Instant) {
         let (release, slot, healthy_since) = match self.copies.iter_mut().find(|copy| copy.id == id) {
             Some(copy) => {
@@ -314,7 +314,7 @@ impl HostPlan {
         }
     }
 
-    /// Like [`HostPlan::note`], for requests or work that a stop has cut. A cut is counted even if its sentence does not fit.
+    /// Like [`Plan::note`], for requests or work that a stop has cut. A cut is counted even if its sentence does not fit.
     pub fn note_cut(&mut self, text: String) {
         self.further_cuts += u32::from(self.notes.len() == NOTES_MAX);
         self.note(text);

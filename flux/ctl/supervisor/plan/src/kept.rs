@@ -1,6 +1,6 @@
 //! Decides which drained copies keep running because a lost balancer may still send requests to them.
 
-use super::{Action, HostPlan, PlannedCopy};
+use super::{Action, Plan, PlannedCopy};
 
 /// The maximum number of kept copies for each of `--copies`.
 pub const KEPT_MAX: usize = 3;
@@ -10,7 +10,7 @@ pub(super) enum Keeping {
     NotAsked,
     /// Names the balancers that have not confirmed the drain.
     For(String),
-    /// It hangs, but may only be busy. See [`HostPlan::spared`].
+    /// It hangs, but may only be busy. See [`Plan::spared`].
     Spared,
     /// It has been released, or has exited.
     Over,
@@ -25,7 +25,7 @@ impl PlannedCopy {
     }
 }
 
-impl HostPlan {
+impl Plan {
     /// Notes that a drained copy waits for balancers. It does so until they have seen the drain, or until [`Action::Release`].
     pub fn kept(&mut self, id: u64, balancers: String) {
         let waits = |copy: &&mut PlannedCopy| !copy.is_live() && !matches!(copy.keeping, Keeping::Over);

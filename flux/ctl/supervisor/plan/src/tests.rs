@@ -10,7 +10,7 @@ use super::*;
 
 /// A plan whose loads succeed at once. Copies are numbered from 1, in the order of their starts.
 struct Host {
-    plan: HostPlan,
+    plan: Plan,
     now: Instant,
     copies: Vec<u64>,
     loads: Vec<Cause>,
@@ -38,7 +38,7 @@ fn assignment(version: &str, candidate: Option<&str>, deploy_id: u64, orders: Op
 
 impl Host {
     fn new(version: &str, change: impl FnOnce(&mut Settings)) -> Host {
-        let plan = HostPlan::new(settings(change), version);
+        let plan = Plan::new(settings(change), version);
         Host { plan, now: Instant::now(), copies: Vec::new(), loads: Vec::new(), working: 0 }
     }
 

@@ -10,7 +10,7 @@ use flux_records::follow::CopyState::{Ready, Stopping};
 use flux_records::follow::{HANGS_PERIOD, HealthReport};
 
 use super::copies::Goal;
-use super::{Action, Dismissal, HostPlan, Keeping, PlannedCopy, Role};
+use super::{Action, Dismissal, Keeping, Plan, PlannedCopy, Role};
 
 /// How long a substitute must serve before the hung copy drains. If the cause is overload, the substitute falls silent within
 /// this time too, and the relieved copy responds again.
@@ -81,9 +81,9 @@ impl PlannedCopy {
     }
 }
 
-impl HostPlan {
+impl Plan {
     /// Notes the result of a copy's health checks. Repeat it for as long as the copy is silent, because
-    /// [`HostPlan::wake_at`] does not cover hangs.
+    /// [`Plan::wake_at`] does not cover hangs.
     pub fn checked(&mut self, id: u64, health: Health) {
         if let Some(copy) = self.copies.iter_mut().find(|copy| copy.id == id) {
             copy.health = Some(health);

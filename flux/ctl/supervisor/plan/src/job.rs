@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use flux_records::follow::{SAVE_TIME_MAX, Task, TaskKind, TaskReport, TaskState};
 
 use super::copies::Goal;
-use super::{Action, Cause, Comparison, Failure, HostPlan, PlannedCopy, Role, Settings, Work};
+use super::{Action, Cause, Comparison, Failure, Plan, PlannedCopy, Role, Settings, Work};
 
 /// How long the ready copies of a reload must keep running before they replace the old ones.
 pub const RELOAD_HOLD: Duration = Duration::from_secs(5);
@@ -111,13 +111,13 @@ impl Job {
     }
 }
 
-impl HostPlan {
+impl Plan {
     /// Returns whether no job is running, and no deploy that this supervisor takes part in.
     pub fn can_reload(&self) -> bool {
         self.assignment.deploy_id == 0 && self.job.is_none()
     }
 
-    /// Asks for new copies of `version`, if the plan [can](HostPlan::can_reload). Returns their release.
+    /// Asks for new copies of `version`, if the plan [can](Plan::can_reload). Returns their release.
     pub fn reload(&mut self, settings: Settings, version: &str) -> u64 {
         let release = self.add_release(version, Cause::Reload);
         // A reload has no flag that allows a change of status.

@@ -3,7 +3,7 @@
 use flux_records::PinnedImage;
 use flux_records::follow::{CopyReport, CopyState};
 
-use super::{Action, Cause, HostPlan, Work};
+use super::{Action, Cause, Plan, Work};
 
 pub(super) struct Release {
     pub version: String,
@@ -39,7 +39,7 @@ impl Release {
     }
 }
 
-impl HostPlan {
+impl Plan {
     pub(super) fn change_version(&mut self, version: &str) {
         self.abandon_replacement("the service's version has changed");
         self.rejected.take_if(|rejected| rejected.version == version);

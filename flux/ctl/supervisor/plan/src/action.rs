@@ -40,7 +40,7 @@ pub enum Dismissal {
 /// What the supervisor must do. Releases and copies take their ids from one counter.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// Do some work, and then call `HostPlan::finished` or `HostPlan::failed` with `release`.
+    /// Do some work, and then call `Plan::finished` or `Plan::failed` with `release`.
     Work {
         /// The release that it is for.
         release: u64,
@@ -49,9 +49,9 @@ pub enum Action {
         /// What to do.
         work: Work,
     },
-    /// Start a copy. Call `HostPlan::healthy` and `HostPlan::ready` as it comes up, and `HostPlan::ended` last.
+    /// Start a copy. Call `Plan::healthy` and `Plan::ready` as it comes up, and `Plan::ended` last.
     Start(Start),
-    /// Drain and stop a copy. If a balancer has not seen an unforced drain, call `HostPlan::kept` and wait for it.
+    /// Drain and stop a copy. If a balancer has not seen an unforced drain, call `Plan::kept` and wait for it.
     Stop {
         /// The copy.
         id: u64,
@@ -67,7 +67,7 @@ pub enum Action {
     },
     /// Bring a copy up again if it is still draining. Otherwise let it end.
     Resume(u64),
-    /// Stop a drained copy that keeps running. It answers `HostPlan::kept` and `HostPlan::spared`.
+    /// Stop a drained copy that keeps running. It answers `Plan::kept` and `Plan::spared`.
     Release(u64),
     /// Stop the command of `--before-deploy`. Its work then fails.
     AbortCommand,

@@ -4,9 +4,9 @@ use std::time::Instant;
 
 use flux_records::follow::CopyState::Ready;
 
-use super::{Cause, HostPlan, Keeping, Load, PlannedCopy, Role, Start};
+use super::{Cause, Keeping, Load, Plan, PlannedCopy, Role, Start};
 
-impl HostPlan {
+impl Plan {
     /// Returns whether the ready copies are all that another plan must know to continue.
     pub fn is_at_rest(&self) -> bool {
         self.assignment.deploy_id == 0
@@ -17,7 +17,7 @@ impl HostPlan {
             && (self.wanted.is_none() || self.serving().is_some())
     }
 
-    /// Adds a loaded release with a ready copy in each of `slots`. Call it before the first [`HostPlan::actions`].
+    /// Adds a loaded release with a ready copy in each of `slots`. Call it before the first [`Plan::actions`].
     pub fn adopt(&mut self, version: &str, is_wanted: bool, slots: &[u32], now: Instant) -> Vec<Start> {
         let release = self.add_release(version, Cause::Start);
         let added = self.release_mut(release);

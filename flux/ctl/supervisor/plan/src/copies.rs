@@ -9,7 +9,7 @@ use flux_records::follow::{
     Profile,
 };
 
-use super::{Action, Comparison, HostPlan, Keeping, PlannedCopy, Role, Start};
+use super::{Action, Comparison, Keeping, Plan, PlannedCopy, Role, Start};
 
 /// A release that should run, and how its copies start.
 pub(super) struct Goal {
@@ -21,7 +21,7 @@ pub(super) struct Goal {
     pub stops_first: bool,
 }
 
-impl HostPlan {
+impl Plan {
     pub(super) fn reconcile(&mut self, now: Instant) {
         if self.awaits_pause() {
             return;

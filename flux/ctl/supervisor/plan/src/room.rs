@@ -1,9 +1,9 @@
 //! Has the requests held while copies that cannot overlap change places.
 
 use super::job::{Origin, Step};
-use super::{HostPlan, PlannedCopy};
+use super::{Plan, PlannedCopy};
 
-impl HostPlan {
+impl Plan {
     /// Returns whether all other copies must stop before those of the wanted release start.
     pub(super) fn wanted_needs_room(&self) -> bool {
         self.profile().stop_first && self.wanted.is_some_and(|id| self.is_loaded(id))

@@ -14,7 +14,7 @@ struct Machine {
 }
 
 impl Machine {
-    fn act(&mut self, plan: &mut HostPlan, now: Instant, seed: u64) {
+    fn act(&mut self, plan: &mut Plan, now: Instant, seed: u64) {
         for action in plan.actions(now) {
             match action {
                 Action::Work { release, work, .. } => {
@@ -56,7 +56,7 @@ impl Machine {
     }
 
     /// Lets one piece of work or one copy get on, or fail.
-    fn step(&mut self, plan: &mut HostPlan, now: Instant, rng: &mut Rng, fails: bool) {
+    fn step(&mut self, plan: &mut Plan, now: Instant, rng: &mut Rng, fails: bool) {
         let ids: Vec<_> = self.work.iter().map(|it| it.0).chain(self.copies.keys().copied()).collect();
         let Some(id) = rng.choice(ids) else { return };
         self.work.retain(|it| it.0 != id);
@@ -115,7 +115,7 @@ fn host_runs_only_the_recorded_version_once_the_failures_end() {
             has_fixed_port: false,
             hang_policy: Some(HangPolicy { after: Duration::from_secs(1), is_explicit: true }),
         };
-        let mut plan = HostPlan::new(settings.clone(), if rng.bool() { "v1" } else { "" });
+        let mut plan = Plan::new(settings.clone(), if rng.bool() { "v1" } else { "" });
         let (mut machine, mut assignment) = (Machine::default(), Assignment::default());
         for turn in 0..500 {
             now += Duration::from_millis(rng.u64(..2_000));
