@@ -76,7 +76,8 @@ pub fn positive(key: &str, value: Duration) -> Result<Duration, Error> {
 }
 
 pub fn within<T: PartialOrd + fmt::Display>(key: &str, value: T, min: T, max: T) -> Result<T, Error> {
-    if value < min || value > max {
+    // NaN is neither below nor above a limit.
+    if !(&min..=&max).contains(&&value) {
         return Err(Error::Value(format!("{key} must be from {min} to {max}, not {value}")));
     }
     Ok(value)

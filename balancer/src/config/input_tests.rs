@@ -244,6 +244,17 @@ fn aliases_are_limited_only_by_their_expanded_size() {
 }
 
 #[test]
+fn blank_and_nan_are_refused_where_a_value_is_needed() {
+    for (text, expected) in [
+        ("routes:\n- service: a\n  requestHeaders: { set: { x: null } }", ":3:31: this key has no value"),
+        ("tracing: { endpoint: 'http://a', sampleRatio: .nan }", "must be from 0 to 1, not NaN"),
+    ] {
+        let error = resolved(text).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
+    }
+}
+
+#[test]
 fn errors_are_one_short_line() {
     let long = "word ".repeat(5000);
     for text in [

@@ -1,7 +1,7 @@
 //! Explains YAML syntax errors in terms of the mistakes that usually cause them.
 
 use serde_saphyr::granit_parser::ErrorKind;
-use serde_saphyr::{Error, ExternalMessageSource};
+use serde_saphyr::{Error, ExternalMessageSource, MessageFormatter, UserMessageFormatter};
 
 use super::document::{DEPTH_MAX, VALUES_MAX};
 use super::problem::{Location, Problem};
@@ -31,9 +31,14 @@ pub fn explain(text: &str, error: &Error) -> Problem {
         Error::Budget { .. } | Error::AliasReplayLimitExceeded { .. } => {
             format!("the file is nested more than {DEPTH_MAX} deep, or has more than {VALUES_MAX} keys and values once aliases are expanded")
         }
-        other => super::wording::of_library(other),
+        other => of_library(other),
     };
     Problem::new(at, message)
+}
+
+/// Returns the library's message, without the position.
+pub fn of_library(error: &Error) -> String {
+    UserMessageFormatter.format_message(error).into_owned()
 }
 
 /// Describes an error of the parser, with the line of `text` on which it occurred.

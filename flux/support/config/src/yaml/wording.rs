@@ -1,11 +1,11 @@
 //! Words the library's errors about keys and values, so that they name the key and the remedy.
 
-use serde_saphyr::{Error, MessageFormatter, UserMessageFormatter};
+use serde_saphyr::Error;
 
 use super::has_variable;
 use super::policy::NO_VARIABLES;
 use super::problem::{Location, Problem};
-use super::syntax::{is_secret, separator_hint};
+use super::syntax::{is_secret, of_library, separator_hint};
 use super::tree::{Node, Value};
 use crate::suggest::closest;
 
@@ -31,6 +31,10 @@ pub fn explain(error: &Error, root: &Node) -> Problem {
                 at,
                 separator_hint(field).unwrap_or_else(|| unknown("key", field, expected)),
             );
+        }
+        // The tree places only a missing value elsewhere than the library does.
+        _ if keys.is_empty() && at != root.at && matches!(*root.value, Value::Map(_)) => {
+            return Problem::new(at, "this key has no value; give it one, or remove it");
         }
         Error::SerdeUnknownVariant { variant, expected, .. } => unknown("value", variant, expected),
         Error::SerdeMissingField { field, .. } => format!("the key {field} is required"),
@@ -58,11 +62,6 @@ pub fn explain(error: &Error, root: &Node) -> Problem {
     }
     let names_key = keys.is_empty() || keys.iter().any(|key| message.starts_with(&format!("{key} ")));
     Problem::new(node.at, if names_key { message } else { format!("{}: {message}", keys.join(".")) })
-}
-
-/// Returns the library's message, without the position.
-pub fn of_library(error: &Error) -> String {
-    UserMessageFormatter.format_message(error).into_owned()
 }
 
 /// Translates what the library or serde expects.
