@@ -118,7 +118,7 @@ def programs(world: World) -> list[str]:
 
 def clients(world: World) -> list[list[str]]:
     """Returns the processes of the balancers and the supervisors, with their programs."""
-    command = "for pid in $(systemctl show --value -p MainPID flux-balancer 'flux-run@*'); do stat -Lc \"$pid %i\" /proc/$pid/exe; done"
+    command = "for pid in $(systemctl show --value -p MainPID flux-balancer 'flux-run@*' | grep -vx 0); do stat -Lc \"$pid %i\" /proc/$pid/exe; done"
     return [sorted(host.run(command).splitlines()) for host in all_hosts(world)]
 
 

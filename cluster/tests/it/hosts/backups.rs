@@ -86,7 +86,7 @@ fn killed_restores_rebuild_the_site_at_other_addresses() {
             assert_eq!(Outcome::of(command.arg(old.path("etc/flux").join(token))).await.code, 5, "{token}");
         }
 
-        let join = format!("join {}", new.invite("--role services").await);
+        let join = format!("join {}", new.invite("--roles services").await);
         for failpoint in ["restore-record", "restore-settings", "restore-service"] {
             kill_at(failpoint, restore(&second, &join, &second_file, &key)).await;
         }
@@ -177,7 +177,7 @@ fn daily_backups_are_pruned_copied_and_reported() {
         other.init("").await;
         fs::copy(other.path(PUBLIC_KEY), host.path(PUBLIC_KEY)).expect("writable");
         back_up(&host).await;
-        later.join(&host.invite("--role services").await).await.ok();
+        later.join(&host.invite("--roles services").await).await.ok();
         assert_eq!(later.read(PUBLIC_KEY), other.read(PUBLIC_KEY), "a new host gets the replaced key");
     });
 }

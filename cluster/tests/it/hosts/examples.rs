@@ -87,7 +87,8 @@ impl Example {
                 "\0\0\0\0\x02\x08\x01",
             )
         } else {
-            ("", &[][..], "you", "hello you\n")
+            // The balancer would collect a body of unknown length before it chooses an instance.
+            ("", &[("content-length", "3")][..], "you", "hello you\n")
         };
         let body = Body::from_stream(stream::once(async move {
             release.await;

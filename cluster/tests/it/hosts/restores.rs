@@ -8,7 +8,7 @@ fn removed_and_lost_hosts_stay_out() {
     run(async {
         let (old, _) = Machine::first("restore_old", "").await;
         let (second, backup) = (Machine::new("restore_old", "second"), old.home.join("backup"));
-        second.join(&old.invite("--role services").await).await.ok();
+        second.join(&old.invite("--roles services").await).await.ok();
         old.ctl("token create ci --grant read").await.ok();
         Outcome::of(old.command("snapshot save").arg(&backup)).await.ok();
         old.ctl("hosts remove second").await.ok();
@@ -59,7 +59,7 @@ fn placement_ends_with_its_host_and_is_not_restored_without_it() {
     run(async {
         let (old, _) = Machine::first("placed_old", "").await;
         let (mut second, backup) = (Machine::new("placed_old", "second"), old.home.join("backup"));
-        second.join(&old.invite("--role services").await).await.ok();
+        second.join(&old.invite("--roles services").await).await.ok();
         second.install().await;
         second.start_service();
         let is_saved = async |machine: &Machine, file: &std::path::Path| {
