@@ -329,6 +329,11 @@ fn commands_read_the_drains_the_floating_address_and_the_records_of_remote_comma
 async fn run_the_commands(mut machine: Machine) {
     machine.start_node();
     machine.await_voters(1).await;
+    // `hosts refresh` writes the members' addresses, and `unpack` has moved the node.
+    eventually("the node has recorded its address", TIMEOUT, async || {
+        machine.log("node").contains("recorded the member's new addresses")
+    })
+    .await;
     let hosts = machine.ctl("hosts").await.ok().out;
     assert_eq!(hosts.lines().filter(|line| line.contains("drained")).count(), 2, "{hosts}");
 
