@@ -36,8 +36,10 @@ def install(host: Host, service: str, flags: str = "") -> None:
 
 
 def install_without_handover(host: Host, service: str, flags: str = "") -> None:
+    """Installs a service that `upgrade` must restart once. The next supervisor is an ordinary one."""
     prevent_handover(host, service)
     install(host, service, flags)
+    host.run(f"rm -r /run/systemd/system/flux-run@{service}.service.d")
 
 
 def programs(host: Host, service: str) -> set[str]:
@@ -173,7 +175,7 @@ class Cluster:
         output = failure(self.first, UPGRADE)
         assert "flux-run@old.service runs 0.1.5" in output and "install the package of 0.1.6" in output, output
         assert set(before) <= set(old_processes(self.first))
-        self.first.run("registryctl uninstall old")
+        self.first.run("registryctl service stop old; registryctl uninstall old")
         self.repeat_upgrade(self.first)
 
     def upgrade_with_a_program_that_keeps_crashing(self) -> None:
