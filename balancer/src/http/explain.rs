@@ -334,14 +334,13 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
         let chance = if is_drawn { "; the pick is random and may differ" } else { "" };
         why = format!("the traffic split selects {takes}{chance}; within that target: {why}");
     }
-    let (pool, selector) = (table.pool(target, table), table.routes.selector(target));
     let drawn = selectors.first().and_then(|&n| table.routes.selector(n).service.as_ref());
     let services = drawn.into_iter().chain(picked.map(|entry| &entry.endpoint.service));
     let mut pauses = services.filter_map(|service| table.pauses.get_key_value(service));
     if let Some((service, pause)) = pauses.find(|(_, pause)| !pause.exempts(question.client.parse().ok())) {
         (picked, outcome, why) = (None, Outcome::Paused, format!("{service} is {}", pause.mode));
     }
-    let evaluator = Evaluator::new(&table.routes, pool, selector, load_balancing, &tried, picked, &why);
+    let evaluator = Evaluator::new(table, target, load_balancing, &tried, picked, &why);
     let mut endpoints: Vec<Candidate> = table.entries().map(|entry| evaluator.candidate(entry)).collect();
     endpoints.sort_by(|a, b| a.id.cmp(&b.id));
     let picked = picked.map(|entry| entry.endpoint.id.to_string());
@@ -437,22 +436,22 @@ struct Evaluator<'a> {
 
 impl<'a> Evaluator<'a> {
     fn new(
-        routes: &'a Routes,
-        pool: &'a Pool,
-        selector: &'a Selector,
+        table: &'a Table,
+        target: usize,
         load_balancing: &'a Settings,
         tried: &'a [u64],
         picked: Option<&'a Entry>,
         how: &'a str,
     ) -> Evaluator<'a> {
+        let pool = table.pool(target, table);
         Evaluator {
-            routes,
+            routes: &table.routes,
             here: pool.shares().map(|(entry, share)| (entry.endpoint.key, share)).collect(),
             pool,
             known: pool.entries().iter().map(|entry| (entry.endpoint.key, entry)).collect(),
             standby_keys: pool.standbys().map(|entry| entry.endpoint.key).collect(),
             fallback_keys: pool.fallbacks().map(|entry| entry.endpoint.key).collect(),
-            selector,
+            selector: table.routes.selector(target),
             load_balancing,
             tried,
             picked,
