@@ -17,6 +17,9 @@ use crate::backend::Backend;
 use crate::client;
 use crate::registry::Registry;
 
+/// A route that also streams the bodies of unknown length.
+pub const STREAMING_ROUTE: &str = "routes: [{ service: web, bufferRequests: false }]";
+
 /// Deadline for [`eventually`]. Conditions usually hold within milliseconds; this allows for a loaded machine.
 const DEADLINE: Duration = Duration::from_secs(15);
 

@@ -15,12 +15,9 @@ use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
 
 use crate::backend::RecordingBackend;
-use crate::balancer::{Balancer, eventually, system, system_with};
+use crate::balancer::{Balancer, STREAMING_ROUTE, eventually, system, system_with};
 use crate::client::{self, Client};
 use crate::registry::Registry;
-
-/// A route that also streams the bodies of unknown length.
-pub const STREAMING_ROUTE: &str = "routes: [{ service: web, bufferRequests: false }]";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn large_bodies_pass_both_ways() {

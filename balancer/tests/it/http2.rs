@@ -19,8 +19,7 @@ use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 
 use crate::backend::{ClosingBackend, RecordingBackend};
-use crate::balancer::{Balancer, eventually, system, system_with};
-use crate::bodies::STREAMING_ROUTE;
+use crate::balancer::{Balancer, STREAMING_ROUTE, eventually, system, system_with};
 use crate::client::{self, TIMEOUT, TestResponse};
 use crate::registry::Registry;
 

@@ -3,8 +3,7 @@
 use http::Method;
 
 use crate::backend::RecordingBackend;
-use crate::balancer::{Balancer, eventually, system, system_with};
-use crate::bodies::STREAMING_ROUTE;
+use crate::balancer::{Balancer, STREAMING_ROUTE, eventually, system, system_with};
 use crate::client::{self, Client};
 use crate::registry::Registry;
 
