@@ -56,6 +56,9 @@ use super::servers::checks;
 use super::system::unit_syntax::assignments;
 use super::system::units;
 
+/// The UID of the unprivileged account `nobody`, which is also the GID of its group.
+pub(crate) const NOBODY: u32 = 65_534;
+
 /// The longest name of a service. It is part of the names of files and of a unit.
 const NAME_BYTES_MAX: usize = 200;
 

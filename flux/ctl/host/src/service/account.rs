@@ -8,6 +8,7 @@ use flux_session::CliError;
 use flux_session::host::secret;
 use nix::unistd::{Gid, Pid, Uid, User};
 
+use super::NOBODY;
 use super::Service;
 use crate::system::units;
 
@@ -73,7 +74,6 @@ impl Service<'_> {
 
     /// Returns whether systemd has given the state directory to `nobody`, and would keep mounting it with other ids.
     pub(super) fn has_mapped_state(&self) -> bool {
-        const NOBODY: u32 = 65_534;
         fs::metadata(self.layout.path(&self.state)).is_ok_and(|it| it.uid() == NOBODY)
     }
 

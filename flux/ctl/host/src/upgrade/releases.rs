@@ -15,6 +15,7 @@ use tokio::time::timeout;
 
 use crate::servers::running;
 use crate::servers::turn::{Obstacle, wait};
+use crate::service::NOBODY;
 use crate::system::units;
 
 /// The oldest release that can be upgraded while it runs.
@@ -23,9 +24,6 @@ const PREVIOUS: Version = Version::new(0, 1, 6);
 /// How long a node or a program may take to name its release.
 const NODE_TIMEOUT: Duration = Duration::from_secs(3);
 const PROGRAM_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// The user and the group `nobody`.
-const NOBODY: u32 = 65_534;
 
 /// Fails if one of the `units`, each with its program, or a node that responds runs a release before the previous one.
 pub(super) async fn require_previous(
