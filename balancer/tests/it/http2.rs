@@ -397,7 +397,8 @@ async fn truncated_response_resets_only_its_stream_and_failed_get_is_retried() {
     let (breaker, good) = (ClosingBackend::start().await, crate::backend::Backend::start("good"));
     registry.register("breaker", &breaker.url());
     registry.register("good", &good.url());
-    let lb = Balancer::start(&registry, &[]).await;
+    // After a failure, the default strategy chooses at random.
+    let lb = Balancer::start(&registry, &["--strategy", "round_robin"]).await;
     lb.wait_for_rotation(&["breaker", "good"]).await;
     let mut sender = connect(lb.http).await;
     let mut statuses = Vec::new();
