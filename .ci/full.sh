@@ -70,9 +70,9 @@ applied-index-apart D1 power-cuts --cycles 20
 resume-at-r W1 run --time-limit-s 5
 read-without-quorum S2 run --script isolated-leader
 no-dedupe S5,S8 run --script lost-responses
-post-retried B8 proxy --act lose-backend --rate 300 --time-limit-s 10
-early-drain-ack P1 deploys --time-limit-s 1
-drain-ignores-budget P2 deploys --time-limit-s 1
+post-retried Once site --preset proxy --time-limit-s 10
+early-drain-ack True site --preset deploys --time-limit-s 10
+drain-ignores-budget P2 site --preset deploys --time-limit-s 10
 stop-before-record P3 site --seed 421 --time-limit-s 10
 deploy-ends-early True site --seed 21 --time-limit-s 10
 version-only-in-deploy True,Settled site --seed 14 --time-limit-s 20
@@ -154,10 +154,10 @@ step "keys and locks under faults" key_fault_runs
 for script in isolated-leader lost-responses; do
     step "scripted fault $script" "$bin/jepsen" run --script "$script" --tries 3
 done
-step "deploy barriers under faults" "$bin/jepsen" deploys --seed 2 --time-limit-s 60 --tries 3
+step "deploy barriers under faults" "$bin/jepsen" site --preset deploys --tries 3
 step "twenty sites under random commands and faults" "$bin/jepsen" site --from "${SITE_FROM:-$((day * 20))}" --seeds 20 --jobs 3 --tries 3
 step "deploys of good and broken releases, with kills in every phase" ignored_tests --test-threads 2 deploys::follow --skip mixed_versions
-step "requests during restarts and kills" "$bin/jepsen" proxy --seed 1 --rate 1000 --tries 3
+step "requests during restarts and kills" "$bin/jepsen" site --preset proxy --tries 3
 step "securing a running cluster and rotating its CA" "$bin/jepsen" secure
 step "120 power cuts" "$bin/jepsen" power-cuts --cycles 120 --seed 1
 step "power cuts detect a dropped fsync" "$bin/jepsen" power-cuts --cycles 8 --seed 1 --nodes 1 --drop-syncs

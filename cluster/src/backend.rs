@@ -6,19 +6,16 @@
 //! release.rs      the same handlers as a program for `registryctl run`
 //! fault.rs        slowness, errors and hangs on demand
 //! metrics.rs      Prometheus metrics
-//! request_log.rs  the log of received requests
 //! ```
 
 pub(crate) mod fault;
 mod metrics;
 pub(crate) mod release;
-mod request_log;
 mod routes;
 
 use std::{
     io,
     net::SocketAddr,
-    path::PathBuf,
     process::ExitCode,
     sync::{Arc, Mutex},
     time::Duration,
@@ -32,7 +29,6 @@ use tokio_util::sync::CancellationToken;
 use tracing::info;
 
 use metrics::Metrics;
-use request_log::RequestLog;
 
 /// Time for balancers to confirm the drain. It is short, so that a demo with an open stream or a killed balancer stops
 /// promptly.
@@ -68,9 +64,6 @@ pub struct Args {
     /// Version to register.
     #[arg(long, default_value = "")]
     pub version: String,
-    /// Append a JSON line to this file for each request that has an `x-request-id` header.
-    #[arg(long)]
-    pub received: Option<PathBuf>,
 }
 
 /// Serves requests until SIGTERM or SIGINT, then drains and deregisters so that no request fails.
@@ -102,11 +95,9 @@ async fn run(args: Args) -> Result<()> {
     info!(instance = instance.id, http = %http.local_addr()?, metrics = %scrape.local_addr()?, "listening");
 
     let (stopping, ended) = (CancellationToken::new(), CancellationToken::new());
-    let received = args.received.as_deref().map(RequestLog::open).transpose()?;
     let state = routes::Shared {
         instance: instance.id.as_str().into(),
         metrics,
-        received: received.map(Arc::new),
         stopping: stopping.clone(),
         fault: fault::Switch::default(),
     };

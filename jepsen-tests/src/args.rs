@@ -4,9 +4,8 @@ use std::path::PathBuf;
 
 use clap::{Parser, Subcommand};
 use jepsen_tests::plan::nemesis::Profile;
-use jepsen_tests::plan::scenario::Scenario;
 use jepsen_tests::plan::script::Script;
-use jepsen_tests::run::site::{app, caller};
+use jepsen_tests::run::site::{Preset, app, caller};
 
 /// Fault tests for the registry: injects faults into real processes and checks the recorded history.
 #[derive(Debug, Parser)]
@@ -24,11 +23,6 @@ pub struct Args {
 pub enum Command {
     /// Start a cluster, run clients and faults against it, and check the history.
     Run(RunArgs),
-    /// Send requests through balancers while backends, balancers and nodes are restarted and killed, and check every
-    /// request. As root, with `ip` (iproute2) and /dev/net/tun, network partitions are injected too.
-    Proxy(ProxyArgs),
-    /// Restart instances while nodes and balancers fail, and check every drain.
-    Deploys(DeploysArgs),
     /// Run random commands on up to three hosts while parts of them fail, and check what clients and operators see.
     /// Requires root, `ip` (iproute2), /dev/net/tun and `mkfs.ext4`.
     Site(SiteArgs),
@@ -50,8 +44,8 @@ pub enum Command {
         #[arg(long)]
         dir: Option<PathBuf>,
     },
-    /// Alternate between `run` with each profile and `proxy`, with consecutive seeds, until the time is up. Print a
-    /// summary.
+    /// Alternate between `run` with each profile and `site --preset proxy`, with consecutive seeds, until the time is
+    /// up. Print a summary.
     Soak(SoakArgs),
     /// Repeat the command that recorded a history, in a new directory.
     Replay {
@@ -113,34 +107,13 @@ pub struct RunArgs {
 }
 
 #[derive(Debug, clap::Args)]
-pub struct DeploysArgs {
-    /// Seed for the requests, the pauses between restarts and the order of faults.
-    #[arg(long, default_value_t = 1)]
-    pub seed: u64,
-    /// Duration of the fault phase in seconds. 15 covers every fault.
-    #[arg(long, default_value_t = 15, value_parser = clap::value_parser!(u64).range(1..=3_600))]
-    pub time_limit_s: u64,
-    /// Output directory, which is kept. Default: a temporary directory that is kept only if the run fails.
-    #[arg(long)]
-    pub dir: Option<PathBuf>,
-    /// Maximum number of attempts. A run is repeated only if it was inconclusive: too few drains or requests, or no
-    /// wait for minReady. Inconclusive runs keep their directories.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=10), conflicts_with = "dir")]
-    pub tries: u8,
-    /// Pass only if this rule, or one of several (`P1,P2`), is violated. Use it with an injected bug (FLUX_SABOTAGE) to
-    /// test the checker.
-    #[arg(long, value_name = "RULE", value_delimiter = ',')]
-    pub expect_violation: Vec<String>,
-    /// Log faults and failed calls.
-    #[arg(long, short)]
-    pub verbose: bool,
-}
-
-#[derive(Debug, clap::Args)]
 pub struct SiteArgs {
     /// Seed for the hosts, the commands and the faults. With --seeds, the first seed.
     #[arg(long, visible_alias = "from", default_value_t = 1)]
     pub seed: u64,
+    /// Test one subject, with a fixed site and one fault at a time. Default: the seed chooses everything.
+    #[arg(long, value_enum)]
+    pub preset: Option<Preset>,
     /// Run this many consecutive seeds. Twenty have a long fault of every kind.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..))]
     pub seeds: Option<u16>,
@@ -184,38 +157,6 @@ pub struct SoakArgs {
     /// Use only `run`, with this profile.
     #[arg(long, value_enum)]
     pub profile: Option<Profile>,
-}
-
-#[derive(Debug, clap::Args)]
-pub struct ProxyArgs {
-    /// Seed for the requests, the order of scenarios and the choice of targets.
-    #[arg(long, default_value_t = 1)]
-    pub seed: u64,
-    /// Duration of the fault phase in seconds. Every scenario runs at least once, which takes about 55 s, or 80 s as
-    /// root.
-    #[arg(long, default_value_t = 60, value_parser = clap::value_parser!(u64).range(1..=7_200))]
-    pub time_limit_s: u64,
-    /// Requests per second. Half of them are POSTs.
-    #[arg(long, default_value_t = 1_000, value_parser = clap::value_parser!(u32).range(10..=10_000))]
-    pub rate: u32,
-    /// Repeat only this scenario until the time is up. Default: all scenarios.
-    #[arg(long, value_enum)]
-    pub act: Option<Scenario>,
-    /// Output directory, which is kept. Default: a temporary directory that is kept only if the run fails.
-    #[arg(long)]
-    pub dir: Option<PathBuf>,
-    /// Maximum number of attempts. A run is repeated only if it was inconclusive: too few requests, or a missed
-    /// deadline (B3, B4, W12) while the machine stalled for at least 10% of the wait. Inconclusive runs keep their
-    /// directories.
-    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=10), conflicts_with = "dir")]
-    pub tries: u8,
-    /// Pass only if this rule, or one of several (`B7,B8`), is violated. Use it with an injected bug (FLUX_SABOTAGE) to
-    /// test the checkers.
-    #[arg(long, value_name = "RULE", value_delimiter = ',')]
-    pub expect_violation: Vec<String>,
-    /// Log each scenario.
-    #[arg(long, short)]
-    pub verbose: bool,
 }
 
 #[derive(Debug, clap::Args)]

@@ -8,13 +8,11 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::checker::{Report, Violation, analyze, deploys, keys, site};
-use crate::deploy_log;
+use crate::checker::{Report, Violation, analyze, keys, site};
 use crate::files;
 use crate::history::{Episode, Error, History};
 use crate::nodelog::{LOG, NodeLog};
 use crate::site_log::{self, SiteLog};
-use crate::traffic::Traffic;
 use crate::transcript::Transcript;
 
 /// The cluster's subdirectory in the directory of a run.
@@ -86,10 +84,6 @@ pub struct Artifacts {
     transcripts: Vec<Transcript>,
     /// The retained part of each node's Raft log.
     logs: Vec<NodeLog>,
-    /// The proxied requests, if the run made any.
-    traffic: Option<Traffic>,
-    /// The records of a deploy test, if the run was one.
-    deploys: Option<Vec<deploy_log::Event>>,
     /// The records of a site test, if the run was one.
     site: Option<SiteLog>,
     /// The records of the key workload, if the run had it.
@@ -101,8 +95,8 @@ pub struct Artifacts {
 }
 
 impl Artifacts {
-    /// Reads the history at `path` and the files next to it: `watch-*.jsonl`, `log-*.jsonl`, the traffic records,
-    /// `deploys.jsonl`, `site.json`, `keys.jsonl`, `cluster/*.log` and `seen.json`.
+    /// Reads the history at `path` and the files next to it: `watch-*.jsonl`, `log-*.jsonl`, `site.json`,
+    /// `keys.jsonl`, `cluster/*.log` and `seen.json`.
     pub fn read(path: &Path) -> Result<Self, Error> {
         let history = History::read(files::open(path)?)?;
         let dir = path.parent().unwrap_or(Path::new("."));
@@ -128,24 +122,14 @@ impl Artifacts {
                 }
             }
         }
-        let (traffic, seen) = (Traffic::read(dir)?, dir.join(SEEN));
+        let seen = dir.join(SEEN);
         let seen = match seen.exists() {
             true => files::json(SEEN, 0, &std::fs::read_to_string(seen)?)?,
             false => Observations::default(),
         };
         let keys = dir.join(KEYS);
         let keys = if keys.exists() { Some(files::json_lines(KEYS, files::open(&keys)?)?) } else { None };
-        Ok(Self {
-            history,
-            transcripts,
-            logs,
-            traffic,
-            deploys: deploy_log::read(dir)?,
-            site: site_log::read(dir)?,
-            keys,
-            reported,
-            seen,
-        })
+        Ok(Self { history, transcripts, logs, site: site_log::read(dir)?, keys, reported, seen })
     }
 
     /// Stores the harness's observations and writes them to `dir`.
@@ -165,11 +149,6 @@ impl Artifacts {
         &self.transcripts
     }
 
-    /// The proxied requests, if the run made any.
-    pub fn traffic(&self) -> Option<&Traffic> {
-        self.traffic.as_ref()
-    }
-
     /// The records of a site test, if the run was one.
     pub(crate) fn site(&self) -> Option<&SiteLog> {
         self.site.as_ref()
@@ -182,11 +161,10 @@ impl Artifacts {
 
     /// Runs the checkers, and adds the violations from the processes' logs and the harness's observations.
     pub fn analyze(&self) -> Result<Report, Error> {
-        let mut report = match (&self.deploys, &self.keys, &self.site) {
-            (.., Some(log)) => site::analyze(&self.history, log),
-            (Some(events), ..) => deploys::analyze(&self.history, events),
-            (_, Some(events), _) => keys::analyze(&self.history, events),
-            _ => analyze(&self.history, &self.transcripts, &self.logs, self.traffic.as_ref())?,
+        let mut report = match (&self.site, &self.keys) {
+            (Some(log), _) => site::analyze(&self.history, log),
+            (_, Some(events)) => keys::analyze(&self.history, events),
+            _ => analyze(&self.history, &self.transcripts, &self.logs)?,
         };
         report.violations.extend(self.reported.iter().chain(&self.seen.violations).cloned());
         report.gates.extend(self.seen.gates.iter().cloned());

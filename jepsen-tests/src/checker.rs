@@ -13,9 +13,7 @@
 //! leases        E1 E2 E3 E6 E8     leases expire on time; locks are exclusive
 //! nodes         S1 S5 S8 D1 E4 E5  the Raft logs agree with each other and the history
 //! linear        S2                 compare-and-set keys are linearizable
-//! proxy         B1..B9             balancer pools, deliveries and responses
-//! deploys       P1 P2              confirmed drains and the disruption budget
-//! site          Served ... P3 P8   what the clients and operators of a site saw
+//! site          Served ... P2 P3   what the clients and operators of a site saw
 //! keys          V1..V5             registers, their watches and locks, through `key_checker`
 //! append        S2                 lists of the append-only service agree
 //! availability  C1 C2 C3           a majority serves during faults, and all nodes afterwards
@@ -32,13 +30,11 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::{Call, CheckedCounts, Error, F, History, Kind, Phase};
 use crate::nodelog::NodeLog;
-use crate::traffic::Traffic;
 use crate::transcript::Transcript;
 
 pub mod append;
 pub mod availability;
 pub mod coverage;
-pub mod deploys;
 pub mod disks;
 pub mod durability;
 pub(crate) mod keys;
@@ -47,7 +43,6 @@ pub mod ledger;
 pub mod linear;
 pub mod log;
 pub mod nodes;
-pub mod proxy;
 pub mod revisions;
 pub mod site;
 #[cfg(test)]
@@ -143,11 +138,6 @@ pub struct Report {
     pub uncovered: u64,
     /// Counts from the nodes' Raft logs.
     pub resolved: nodes::Resolved,
-    /// Requests through balancers, if any were made.
-    pub requests: Option<proxy::Tally>,
-    /// The counts of a deploy test.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub deploys: Option<deploys::Tally>,
     /// The counts of a site test.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub site: Option<site::Tally>,
@@ -177,8 +167,6 @@ impl Report {
             revisions: 0,
             uncovered: 0,
             resolved: nodes::Resolved::default(),
-            requests: None,
-            deploys: None,
             site: None,
             judged: CheckedCounts::default(),
             stalls: Vec::new(),
@@ -258,16 +246,6 @@ impl fmt::Display for Report {
             self.resolved.entries,
             self.violation_count()
         )?;
-        if let Some(tally) = self.requests {
-            write!(
-                f,
-                "; {} requests ({} posts): {} answered, {} excused, {} failed",
-                tally.requests, tally.posts, tally.answered, tally.excused, tally.failed
-            )?;
-        }
-        if let Some(tally) = self.deploys {
-            write!(f, "; {tally}")?;
-        }
         match self.gates.len() {
             0 => Ok(()),
             gates => write!(f, ", {gates} coverage requirements missed"),
@@ -276,12 +254,7 @@ impl fmt::Display for Report {
 }
 
 /// Runs all checkers. Fails if the history is malformed.
-pub fn analyze(
-    history: &History,
-    transcripts: &[Transcript],
-    logs: &[NodeLog],
-    traffic: Option<&Traffic>,
-) -> Result<Report, Error> {
+pub fn analyze(history: &History, transcripts: &[Transcript], logs: &[NodeLog]) -> Result<Report, Error> {
     let calls = history.calls()?;
     let mut log = log::Log::merge(transcripts);
     log.learn_from(&calls);
@@ -291,24 +264,18 @@ pub fn analyze(
     let mut judged = watches::check(transcripts, &log, &mut findings);
     watches::in_time(history, &calls, transcripts, &log, &mut findings);
     disks::check(history, &mut findings);
-    let (mut uncovered, mut resolved) = (0, nodes::Resolved::default());
-    // In a proxy run the backends register themselves, so the history has no registry calls.
-    if traffic.is_none() {
-        let writes = Writes::index(&calls, &mut findings);
-        uncovered = revisions::check(&calls, &writes, &log, &mut findings);
-        durability::check(&calls, &writes, &log, &mut findings);
-        let changes = nodes::changes_of_leader(logs, &writes);
-        (judged.expiries, judged.handovers) =
-            leases::check(history, &calls, &writes, &log, changes.as_deref(), &mut findings);
-        judged.lists = append::check(&calls, &mut findings);
-        judged.keys = linear::check(&calls, &log, logs, linear::STEPS_MAX, &mut findings);
-        resolved = nodes::check(logs, history, &calls, &writes, &log, &mut findings);
-        judged.entries = resolved.entries;
-        availability::check(history, &calls, &mut findings);
-    }
-    let requests = traffic.map(|traffic| proxy::check(traffic, history, &log, &mut findings));
-    let mut gates = coverage::missed(history, &calls, uncovered, &judged);
-    gates.extend(traffic.map(|traffic| proxy::missed(traffic, history, &log)).unwrap_or_default());
+    let writes = Writes::index(&calls, &mut findings);
+    let uncovered = revisions::check(&calls, &writes, &log, &mut findings);
+    durability::check(&calls, &writes, &log, &mut findings);
+    let changes = nodes::changes_of_leader(logs, &writes);
+    (judged.expiries, judged.handovers) =
+        leases::check(history, &calls, &writes, &log, changes.as_deref(), &mut findings);
+    judged.lists = append::check(&calls, &mut findings);
+    judged.keys = linear::check(&calls, &log, logs, linear::STEPS_MAX, &mut findings);
+    let resolved = nodes::check(logs, history, &calls, &writes, &log, &mut findings);
+    judged.entries = resolved.entries;
+    availability::check(history, &calls, &mut findings);
+    let gates = coverage::missed(history, &calls, uncovered, &judged);
 
     let count = |kind| calls.iter().filter(|call| call.kind() == kind).count() as u64;
     let begun = calls.first().map_or(0, Call::invoked);
@@ -324,8 +291,6 @@ pub fn analyze(
         watchers: transcripts.len() as u64,
         revisions: log.revisions.len() as u64,
         uncovered,
-        requests,
-        deploys: None,
         site: None,
         resolved,
         judged,

@@ -4,7 +4,7 @@
 //! every client observed in a history. The checkers read only the recorded files, so a run can be checked again later.
 //!
 //! ```text
-//! run          I/O: cluster, clients, watchers, nemesis, recorder; power-loss, proxy, deploy and site tests
+//! run          I/O: cluster, clients, watchers, nemesis, recorder; power-loss and site tests
 //! upgrade      a rolling upgrade from an earlier build, under load
 //! secure       a migration to TLS and tokens, and their rotation, under load
 //! steady_load  the clients of those two tests
@@ -15,8 +15,6 @@
 //! kernel       unsafe system calls; the simulated clocks and fsync of a node
 //! history      the format of `history.jsonl`
 //! transcript   the format of `watch-*.jsonl`
-//! traffic      the records of proxied requests
-//! deploy_log   the records of a deploy test
 //! site_log     the records of a site test
 //! nodelog      the dumps of the nodes' Raft logs
 //! ```
@@ -28,7 +26,6 @@
 
 pub mod artifacts;
 pub mod checker;
-pub mod deploy_log;
 mod files;
 pub mod history;
 mod kernel;
@@ -39,6 +36,5 @@ pub mod run;
 pub mod secure;
 mod site_log;
 mod steady_load;
-pub mod traffic;
 pub mod transcript;
 pub mod upgrade;

@@ -20,8 +20,7 @@ use jepsen_tests::plan::nemesis::Profile;
 use jepsen_tests::plan::power_loss::Fs;
 use jepsen_tests::report::{page as page_of, power_loss};
 use jepsen_tests::run::{
-    Interrupted, PAGE, Settings, deploys, history_of, power, proxy, run, run_keys, run_script, site,
-    temporary_dir,
+    Interrupted, PAGE, Settings, history_of, power, run, run_keys, run_script, site, temporary_dir,
 };
 use jepsen_tests::upgrade::Totals;
 use tikv_jemallocator::Jemalloc;
@@ -31,9 +30,7 @@ mod seeds;
 #[cfg(test)]
 mod tests;
 
-use args::{
-    Args, Command, DeploysArgs, FsArg, PowerCutsArgs, ProxyArgs, RunArgs, SiteArgs, SoakArgs, UpgradeArgs,
-};
+use args::{Args, Command, FsArg, PowerCutsArgs, RunArgs, SiteArgs, SoakArgs, UpgradeArgs};
 
 /// The clients share the machine's cores with the nodes, and this allocator takes less CPU time.
 #[global_allocator]
@@ -55,8 +52,6 @@ fn main() -> ExitCode {
     }
     let outcome = match command {
         Command::Run(args) => run_command(&args, std::env::args().collect()),
-        Command::Proxy(args) => proxy_command(&args, std::env::args().collect()),
-        Command::Deploys(args) => deploys_command(&args, std::env::args().collect()),
         Command::Site(args) => site_command(&args, std::env::args().collect()),
         Command::App(args) => site_program(site::app::serve(&args)),
         Command::Caller(args) => site_program(site::caller::run(&args)),
@@ -107,31 +102,7 @@ fn run_settings(args: &RunArgs, dir: &Path, argv: Vec<String>) -> Settings {
 }
 
 /// `argv` is recorded in the history for `replay`.
-fn proxy_command(args: &ProxyArgs, argv: Vec<String>) -> anyhow::Result<bool> {
-    log_to_stderr(args.verbose);
-    let attempt = |dir: &Path| runtime()?.block_on(proxy::run(&proxy_settings(args, dir, argv.clone())));
-    conclude_tries(args.seed, args.dir.as_deref(), args.tries, &args.expect_violation, attempt)
-}
-
-/// `argv` is recorded in the history for `replay`.
-fn deploys_command(args: &DeploysArgs, argv: Vec<String>) -> anyhow::Result<bool> {
-    log_to_stderr(args.verbose);
-    let attempt = |dir: &Path| {
-        let settings = deploys::Settings {
-            seed: args.seed,
-            time_limit: Duration::from_secs(args.time_limit_s),
-            dir: dir.to_owned(),
-            git: git_commit(),
-            argv: argv.clone(),
-        };
-        runtime()?.block_on(deploys::run(&settings))
-    };
-    conclude_tries(args.seed, args.dir.as_deref(), args.tries, &args.expect_violation, attempt)
-}
-
-/// `argv` is recorded in the history for `replay`.
 fn site_command(args: &SiteArgs, argv: Vec<String>) -> anyhow::Result<bool> {
-    let exe = args.cluster.clone().unwrap_or_else(cluster::internal::executable::path);
     if let Some(count) = args.seeds {
         let me = std::env::current_exe()?;
         let command = |seed: u64| {
@@ -141,7 +112,10 @@ fn site_command(args: &SiteArgs, argv: Vec<String>) -> anyhow::Result<bool> {
                 &format!("--seed={seed}"),
                 &format!("--time-limit-s={}", args.time_limit_s),
             ]);
-            command.arg("--cluster").arg(&exe);
+            command.arg("--cluster").arg(tested_executable(args));
+            if let Some(preset) = args.preset.and_then(|preset| preset.to_possible_value()) {
+                command.args(["--preset", preset.get_name()]);
+            }
             match &args.dir {
                 Some(dir) => command.arg("--dir").arg(dir.join(format!("seed-{seed}"))),
                 None => command.arg(format!("--tries={}", args.tries)),
@@ -155,18 +129,24 @@ fn site_command(args: &SiteArgs, argv: Vec<String>) -> anyhow::Result<bool> {
         ));
     }
     log_to_stderr(args.verbose);
-    let attempt = |dir: &Path| {
-        let settings = site::Settings {
-            seed: args.seed,
-            time_limit: Duration::from_secs(args.time_limit_s),
-            exe: exe.clone(),
-            dir: dir.to_owned(),
-            git: git_commit(),
-            argv: argv.clone(),
-        };
-        runtime()?.block_on(site::run(&settings))
-    };
+    let attempt = |dir: &Path| runtime()?.block_on(site::run(&site_settings(args, dir, argv.clone())));
     conclude_tries(args.seed, args.dir.as_deref(), args.tries, &args.expect_violation, attempt)
+}
+
+fn site_settings(args: &SiteArgs, dir: &Path, argv: Vec<String>) -> site::Settings {
+    site::Settings {
+        seed: args.seed,
+        preset: args.preset,
+        time_limit: Duration::from_secs(args.time_limit_s),
+        exe: tested_executable(args),
+        dir: dir.to_owned(),
+        git: git_commit(),
+        argv,
+    }
+}
+
+fn tested_executable(args: &SiteArgs) -> PathBuf {
+    args.cluster.clone().unwrap_or_else(cluster::internal::executable::path)
 }
 
 fn site_program(program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<bool> {
@@ -174,18 +154,6 @@ fn site_program(program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Re
     failpoints::from_environment().map_err(anyhow::Error::msg)?;
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(program)?;
     Ok(true)
-}
-
-fn proxy_settings(args: &ProxyArgs, dir: &Path, argv: Vec<String>) -> proxy::Settings {
-    proxy::Settings {
-        seed: args.seed,
-        time_limit: Duration::from_secs(args.time_limit_s),
-        rate: args.rate,
-        scenario: args.act,
-        dir: dir.to_owned(),
-        git: git_commit(),
-        argv,
-    }
 }
 
 fn runtime() -> std::io::Result<tokio::runtime::Runtime> {
@@ -206,20 +174,12 @@ fn replay_command(file: &Path) -> anyhow::Result<bool> {
             (args.dir, args.verbose) = (None, true);
             run_command(args, argv)
         }
-        Command::Proxy(args) => {
-            (args.dir, args.verbose) = (None, true);
-            proxy_command(args, argv)
-        }
-        Command::Deploys(args) => {
-            (args.dir, args.verbose) = (None, true);
-            deploys_command(args, argv)
-        }
         Command::Site(args) => {
             (args.dir, args.verbose) = (None, true);
             site_command(args, argv)
         }
         _ => anyhow::bail!(
-            "{} was recorded by {argv:?}; only `run`, `proxy`, `deploys` and `site` can be replayed",
+            "{} was recorded by {argv:?}; only `run` and `site` can be replayed",
             file.display()
         ),
     }
@@ -237,22 +197,24 @@ fn soak_command(args: &SoakArgs) -> anyhow::Result<bool> {
     let runs = seeds.map(|seed| (temporary_dir(seed), soak_argv(args, seed)));
     SoakTotals::default().soak(runs, |dir, argv| match &Args::try_parse_from(&argv)?.command {
         Command::Run(args) => runtime()?.block_on(run(&run_settings(args, dir, argv))),
-        Command::Proxy(args) => runtime()?.block_on(proxy::run(&proxy_settings(args, dir, argv))),
-        _ => unreachable!("a soak only generates `run` and `proxy` commands"),
+        Command::Site(args) => runtime()?.block_on(site::run(&site_settings(args, dir, argv))),
+        _ => unreachable!("a soak only generates `run` and `site` commands"),
     })
 }
 
 /// Returns the command line of the soak's run with this seed.
 fn soak_argv(args: &SoakArgs, seed: u64) -> Vec<String> {
-    // The cycle has one extra slot, for `proxy`.
+    // The cycle has one extra slot, for `site`.
     let profiles = Profile::value_variants();
     let profile = args.profile.or_else(|| profiles.get(seed as usize % (profiles.len() + 1)).copied());
-    let kind = if profile.is_some() { "run" } else { "proxy" };
+    let kind = if profile.is_some() { "run" } else { "site" };
     let (number, limit) = (seed.to_string(), args.time_limit_s.to_string());
     let mut argv = ["jepsen", kind, "--seed", &number, "--time-limit-s", &limit].map(str::to_owned).to_vec();
     if let Some(profile) = profile {
         let nodes = SOAK_NODES[seed as usize % SOAK_NODES.len()];
         argv.extend(["--profile".into(), profile.to_string(), "--nodes".into(), nodes.to_string()]);
+    } else {
+        argv.extend(["--preset".into(), "proxy".into()]);
     }
     argv
 }
@@ -300,7 +262,7 @@ impl SoakTotals {
         self.runs += 1;
         if let Ok(report) = outcome {
             self.operations += report.operations;
-            self.requests += report.requests.map_or(0, |tally| tally.requests);
+            self.requests += report.site.as_ref().map_or(0, |tally| tally.requests);
             self.violations += report.violation_count();
         }
         let Ok(artifacts) = Artifacts::read(&history_of(dir)) else { return };

@@ -4,7 +4,6 @@
 //! - [`faults`], [`nemesis`], [`targets`]: fault definitions, their schedule and the choice of nodes
 //! - [`links`], [`machines`]: the effects of faults on the network, clocks and fsync
 //! - [`power_loss`]: the cuts of the power-loss test
-//! - [`scenario`]: the scenarios of the proxy test
 //! - `site`: the hosts, commands and faults of the site test
 
 pub mod faults;
@@ -13,7 +12,6 @@ pub mod log_stores;
 pub mod machines;
 pub mod nemesis;
 pub mod power_loss;
-pub mod scenario;
 pub mod script;
 pub(crate) mod site;
 pub mod targets;

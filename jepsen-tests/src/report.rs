@@ -43,7 +43,6 @@ fn write_page(out: &mut String, artifacts: &Artifacts, report: &Report) -> fmt::
     violations(out, &report.violations, report.violations_more)?;
     timeline::draw(out, artifacts, &report.violations)?;
     calls(out, artifacts)?;
-    requests(out, report)?;
     faults(out, artifacts)?;
     match &report.site {
         Some(tally) => {
@@ -140,16 +139,6 @@ fn calls(out: &mut String, artifacts: &Artifacts) -> fmt::Result {
 fn quantile(sorted: &[u64], q: f64) -> Option<u64> {
     let last = sorted.len().checked_sub(1)?;
     Some(sorted[((last as f64 * q).ceil() as usize).min(last)])
-}
-
-fn requests(out: &mut String, report: &Report) -> fmt::Result {
-    let Some(tally) = report.requests else { return Ok(()) };
-    write!(
-        out,
-        "<h2>Requests</h2><table><tr><th>total<th>POST<th>answered<th>allowed failures<th>failed\
-         <tr><td>{}<td>{}<td>{}<td>{}<td>{}</table>",
-        tally.requests, tally.posts, tally.answered, tally.excused, tally.failed
-    )
 }
 
 fn faults(out: &mut String, artifacts: &Artifacts) -> fmt::Result {

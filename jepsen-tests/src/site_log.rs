@@ -21,6 +21,7 @@ mod time;
 pub(crate) use commands::{Access, Action, Command, Deploy, HostState, Setting, State};
 pub(crate) use faults::{Damage, Departure, Effect, Fault};
 pub(crate) use kinds::{Kind, PART_INTERVAL};
+pub use layout::Preset;
 pub(crate) use layout::{
     CALLER_NAME, FIRST_VERSION, Flaw, Host, Layout, MAIL_HOSTS, NEW_HOST, PRIMARY_HOST, Placement, Role, Sdk,
     Service,

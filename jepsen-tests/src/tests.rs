@@ -1,6 +1,6 @@
 //! Tests of how run results determine retries and the exit status.
 
-use jepsen_tests::checker::proxy::Tally;
+use jepsen_tests::checker::site::Tally;
 use jepsen_tests::checker::{Report, Violation, analyze};
 use jepsen_tests::history::History;
 use jepsen_tests::run::{PAGE, history_of};
@@ -15,7 +15,7 @@ const HISTORY: &str = r#"{"format":"flux-history/1","seed":1,"nodes":["node-1"],
 /// Builds a report. `what` is `passed`, `idle` or the id of a violated rule.
 fn report(what: &str) -> Report {
     let history = History::read(HISTORY.as_bytes()).expect("well-formed");
-    let report = analyze(&history, &[], &[], None).expect("well-formed");
+    let report = analyze(&history, &[], &[]).expect("well-formed");
     match what {
         "passed" => report,
         "idle" => Report { gates: vec!["too little happened".into()], ..report },
@@ -47,15 +47,15 @@ fn only_inconclusive_runs_are_retried() {
 
 #[test]
 fn expected_violation_is_required_to_pass() {
-    assert_eq!(concluded(&["B8"], 1, &["B8"]), "run: true");
+    assert_eq!(concluded(&["Once"], 1, &["Once"]), "run: true");
     assert_eq!(concluded(&["S5", "S8"], 1, &["S8"]), "run: true");
     for other in ["passed", "idle", "S2"] {
-        assert_eq!(concluded(&["B8"], 1, &[other]), "run: false", "{other}");
+        assert_eq!(concluded(&["Once"], 1, &[other]), "run: false", "{other}");
     }
     // Only a run that would be repeated for a real bug is repeated for an injected one.
-    assert_eq!(concluded(&["B8"], 3, &["passed", "B8"]), "run: false");
-    assert_eq!(concluded(&["B8"], 3, &["S2", "B8"]), "run: false");
-    assert_eq!(concluded(&["B8"], 3, &["idle", "B8"]), "run run.2: true");
+    assert_eq!(concluded(&["Once"], 3, &["passed", "Once"]), "run: false");
+    assert_eq!(concluded(&["Once"], 3, &["S2", "Once"]), "run: false");
+    assert_eq!(concluded(&["Once"], 3, &["idle", "Once"]), "run run.2: true");
 }
 
 #[test]
@@ -68,10 +68,10 @@ fn soak_continues_after_failure_and_then_fails() {
             std::fs::create_dir(dir)?;
             std::fs::write(dir.join(PAGE), "")?;
             std::fs::write(history_of(dir), HISTORY)?;
-            let requests = Some(Tally { requests: 50, ..Tally::default() });
+            let site = Some(Tally { requests: 50, ..Tally::default() });
             match argv[0].as_str() {
                 "error" => anyhow::bail!("as planned"),
-                what => Ok(Report { operations: 7, requests, ..report(what) }),
+                what => Ok(Report { operations: 7, site, ..report(what) }),
             }
         });
         format!("{}; {soaked}", passed.expect("the soak is not interrupted"))

@@ -45,7 +45,6 @@ async fn serve(args: Args) -> Result<()> {
         false => routes::service(routes::Shared {
             instance: format!("release-{}-{}", args.host, args.port).into(),
             metrics: Arc::new(Metrics::new()?),
-            received: None,
             stopping: CancellationToken::new(),
             fault: fault::Switch::default(),
         }),

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
-use super::{fault, metrics::Metrics, request_log::RequestLog};
+use super::{fault, metrics::Metrics};
 
 /// Maximum delay of `/slow`, and maximum interval between `/sse` events.
 const DELAY_MS_MAX: u64 = 60_000;
@@ -36,8 +36,6 @@ pub(super) struct Shared {
     /// The instance id.
     pub instance: Arc<str>,
     pub metrics: Arc<Metrics>,
-    /// The log of requests that have an id, if enabled.
-    pub received: Option<Arc<RequestLog>>,
     /// Cancelled at shutdown, to end event streams and WebSockets.
     pub stopping: CancellationToken,
     pub fault: fault::Switch,
@@ -222,9 +220,6 @@ async fn count(
 ) -> Response {
     // Echo the request id, so that the client can match the response to its request.
     let id = request.headers().get(REQUEST_ID).cloned();
-    if let (Some(received), Some(Ok(id))) = (&shared.received, id.as_ref().map(|id| id.to_str())) {
-        received.record(request.method().as_str(), id);
-    }
     let route = path.as_ref().map_or("none", MatchedPath::as_str);
     // The guard is also dropped if the client disconnects.
     let in_flight = InFlight::of(&shared.metrics);

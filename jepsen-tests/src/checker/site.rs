@@ -7,6 +7,7 @@
 //! kept        Kept             acknowledged keys that are missing
 //! settings    True, Private    responses that contradict the operator's settings
 //! releases    True, P3, P8     copies and responses that contradict the result of a deploy
+//! budget      P2               drains that leave fewer copies than `minReady`
 //! roster      True             results that name a balancer which has been replaced
 //! settled     Settled          differences from the registry after the faults
 //! diagnosed   Diagnosed        wrong results of `doctor`
@@ -22,8 +23,11 @@ use serde::Serialize;
 
 use super::{Report, coverage};
 use crate::history::{CheckedCounts, History};
-use crate::site_log::{Action, At, Client, Command, Effect, NEW_HOST, Role, SECOND, Service, SiteLog};
+use crate::site_log::{
+    Action, At, Client, Command, Effect, NEW_HOST, Preset, Role, SECOND, Service, SiteLog,
+};
 
+mod budget;
 mod deliveries;
 mod diagnosed;
 mod drains;
@@ -104,6 +108,7 @@ fn check(log: &SiteLog) -> Verdicts {
     kept::check(log, &mut verdicts);
     settings::check(log, &mut verdicts);
     releases::check(log, &mut verdicts);
+    budget::check(log, &mut verdicts);
     roster::check(log, &mut verdicts);
     settled::check(log, &mut verdicts);
     diagnosed::check(log, &harmed, &mut verdicts);
@@ -155,6 +160,17 @@ fn missed(log: &SiteLog) -> Vec<String> {
         let begun = log.requests.iter().filter(|it| it.kind == *kind && it.status == Some(200));
         let reported = begun.filter(|request| !log.deliveries_of(request).is_empty()).count();
         counts.push((format!("requests of the kind {kind:?} got a copy's response"), reported, 1));
+    }
+    match log.layout.preset {
+        Some(Preset::Proxy) => {
+            let served = log.requests.iter().filter(|it| it.is_on_kept_connection && it.is_served()).count();
+            counts.push(("requests were served on kept connections".to_owned(), served, 100 * seconds));
+        }
+        Some(Preset::Deploys) => {
+            let drains = budget::confirmed_drains(log).count();
+            counts.push(("drains were confirmed".to_owned(), drains, 1 + seconds / 20));
+        }
+        None => {}
     }
     let too_few = counts.into_iter().filter(|(_, count, min)| count < min);
     let mut missed: Vec<String> =

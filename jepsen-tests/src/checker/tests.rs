@@ -3,14 +3,12 @@
 mod append;
 mod availability;
 mod coverage;
-mod deploys;
 mod disks;
 mod durability;
 mod leases;
 mod ledger;
 mod linear;
 mod nodes;
-mod proxy;
 mod random;
 mod revisions;
 mod script;
@@ -25,8 +23,7 @@ use script::Script;
 #[track_caller]
 fn check(script: &str, expected: Expect) {
     let story = Script::parse(script);
-    let report =
-        super::analyze(&story.history, &story.transcripts, &[], None).expect("scripts are well-formed");
+    let report = super::analyze(&story.history, &story.transcripts, &[]).expect("scripts are well-formed");
     let lines: Vec<String> = report.violations.iter().map(|it| format!("{}: {}", it.rule, it.what)).collect();
     expected.assert_eq(&lines.join("\n"));
 }

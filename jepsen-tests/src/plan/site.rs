@@ -12,6 +12,7 @@ use crate::site_log::{Effect, Host, Kind, Layout, MAIL_HOSTS, Placement, Role, S
 mod changes;
 mod commands;
 mod faults;
+mod presets;
 #[cfg(test)]
 mod tests;
 
@@ -20,6 +21,7 @@ pub(crate) use commands::{
     publish, resume_host, rollback,
 };
 pub(crate) use faults::Planned;
+pub(crate) use presets::preset_plan;
 
 /// The time in which a supervisor finds a hung copy, starts its substitute, drains it and kills it. The supervisors have a
 /// `--deadline`, without which the copy would keep running for ten minutes.
@@ -95,6 +97,7 @@ fn layout(seed: u64) -> Layout {
     };
     let has_one_worker = rng.u8(..5) == 0;
     Layout {
+        preset: None,
         hosts,
         nodes,
         is_plain,

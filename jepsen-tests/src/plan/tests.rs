@@ -7,7 +7,6 @@ use super::faults::{Action, Fault, Scope};
 use super::links::{Link, Rule};
 use super::machines::Machine;
 use super::nemesis::{Profile, schedule};
-use super::scenario::{SCENARIOS, Scenario, possible, scenarios};
 use super::targets::Targets;
 use super::workload::{Ending, LeaseGenerator, MixedGenerator};
 use crate::history::F;
@@ -196,51 +195,6 @@ fn a_bridge_leaves_two_halves_that_share_one_node() {
     assert_eq!(reached(3), [1, 1, 2]);
     assert_eq!(reached(5), [2, 2, 2, 2, 4]);
     assert_eq!(reached(7), [3, 3, 3, 3, 3, 3, 6]);
-}
-
-#[test]
-fn scenarios_cut_expected_links() {
-    // Three nodes, two balancers, five backends.
-    let cut = |scenario: Scenario, hit: &[usize]| {
-        let links = scenario.links(hit, 3, 10);
-        let format_link = |(from, to): &Link| format!("{from}>{to}");
-        format!("{scenario}: {}", links.iter().map(format_link).collect::<Vec<_>>().join(" "))
-    };
-    let lines = [
-        cut(Scenario::KillBalancer, &[4]),
-        cut(Scenario::LoseBackend, &[6]),
-        cut(Scenario::CutBalancer, &[4]),
-        cut(Scenario::CutBackend, &[6]),
-        cut(Scenario::CutBackend, &[5, 6]),
-    ];
-    expect![[r#"
-        kill-balancer: 
-        lose-backend: 6>4 6>5 6>7 6>8 6>9 6>10
-        cut-balancer: 4>1 1>4 4>2 2>4 4>3 3>4
-        cut-backend: 6>0 0>6 6>1 1>6 6>2 2>6 6>3 3>6 6>4 4>6 6>5 5>6 6>7 7>6 6>8 8>6 6>9 9>6 6>10 10>6
-        cut-backend: 5>6 6>5"#]]
-    .assert_eq(&lines.join("\n"));
-}
-
-#[test]
-fn scenarios_run_in_rounds_and_partitions_need_network() {
-    for seed in 0..20 {
-        let of = |has_network| -> Vec<Scenario> {
-            let deck = possible(has_network, None);
-            let each = deck.len();
-            let mut dealt: Vec<Scenario> = scenarios(seed, deck).take(2 * each).skip(each).collect();
-            dealt.sort();
-            dealt
-        };
-        assert_eq!(of(true), SCENARIOS);
-        let cuts = [Scenario::LoseBackend, Scenario::CutBalancer, Scenario::CutBackend];
-        assert_eq!(
-            of(false),
-            SCENARIOS.into_iter().filter(|scenario| !cuts.contains(scenario)).collect::<Vec<_>>()
-        );
-    }
-    assert_eq!(possible(true, Some(Scenario::CutBackend)), [Scenario::CutBackend]);
-    assert!(possible(false, Some(Scenario::CutBackend)).is_empty());
 }
 
 #[test]

@@ -9,7 +9,6 @@ use crate::artifacts::Artifacts;
 use crate::checker::Violation;
 use crate::history::Kind;
 use crate::site_log::Client;
-use crate::traffic::Outcome;
 
 /// The width in SVG units. The browser scales it to fit.
 const WIDTH: f64 = 1_200.0;
@@ -106,10 +105,8 @@ pub(super) fn chart(
 /// The time of the last recorded event.
 fn last(artifacts: &Artifacts) -> u64 {
     let last_line = artifacts.history().lines.iter().map(|line| line.time()).max().unwrap_or_default();
-    let last_request =
-        artifacts.traffic().and_then(|traffic| traffic.requests.iter().map(|it| it.ended).max());
-    let last_of_site = artifacts.site().and_then(|log| log.requests.iter().map(|it| it.during.end).max());
-    last_line.max(last_request.or(last_of_site).unwrap_or_default())
+    let last_request = artifacts.site().and_then(|log| log.requests.iter().map(|it| it.during.end).max());
+    last_line.max(last_request.unwrap_or_default())
 }
 
 /// Returns the fault intervals of each process. An unhealed fault lasts until `end`.
@@ -183,14 +180,6 @@ fn count_calls(artifacts: &Artifacts, scale: &Scale) -> BTreeMap<u64, Counts> {
 
 fn count_requests(artifacts: &Artifacts, scale: &Scale) -> BTreeMap<u64, Counts> {
     let mut counts: BTreeMap<u64, Counts> = BTreeMap::new();
-    for request in artifacts.traffic().map(|traffic| &traffic.requests[..]).unwrap_or_default() {
-        let slice = counts.entry(request.begun / scale.slice()).or_default();
-        slice[match request.outcome {
-            Outcome::Ok => 0,
-            Outcome::Refused | Outcome::BrokeOff | Outcome::Lost => 1,
-            Outcome::Mixed => 2,
-        }] += 1;
-    }
     for request in
         artifacts.site().iter().flat_map(|log| &log.requests).filter(|it| it.client != Client::Outsider)
     {

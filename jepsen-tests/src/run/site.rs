@@ -37,7 +37,8 @@ use super::workers::{join_workers, spawn_worker};
 use super::{block_on, in_network};
 use crate::checker::Report;
 use crate::history::{Coverage, FORMAT, Header};
-use crate::plan::site::{Plan, closing, opening, plan};
+use crate::plan::site::{Plan, closing, opening, plan, preset_plan};
+pub use crate::site_log::Preset;
 use crate::site_log::{Role, Service, SiteLog};
 
 pub mod app;
@@ -62,6 +63,8 @@ use context::{Log, Site, network_host};
 pub struct Settings {
     /// The seed of all random choices.
     pub seed: u64,
+    /// Without one, the seed also chooses the site and the kinds of faults and commands.
+    pub preset: Option<Preset>,
     /// The duration of the faults and the random commands.
     pub time_limit: Duration,
     /// The `cluster` executable that is tested.
@@ -76,7 +79,11 @@ pub struct Settings {
 
 /// Executes and checks a site test. The files are always kept.
 pub async fn run(settings: &Settings) -> anyhow::Result<Report> {
-    let (settings, plan) = (settings.clone(), plan(settings.seed, settings.time_limit));
+    let settings = settings.clone();
+    let plan = match settings.preset {
+        Some(preset) => preset_plan(preset, settings.seed, settings.time_limit),
+        None => plan(settings.seed, settings.time_limit),
+    };
     let hosts = network_host(Role::Caller);
     in_network(settings.seed, hosts, move |network| block_on(Box::pin(run_on(&settings, &plan, network))))
         .await
@@ -128,7 +135,8 @@ async fn drive(site: &Site<'_>, plan: &Plan, settings: &Settings) -> anyhow::Res
     let (stop_commands, stop_load) = (CancellationToken::new(), CancellationToken::new());
     // The last long requests end while the site settles.
     let long_clients = load::long_clients(site, settings.seed, &stop_commands);
-    let clients = load::short_clients(site, &stop_load).into_iter().chain(long_clients);
+    let busy_clients = load::busy_clients(site, settings.seed, &stop_commands);
+    let clients = load::short_clients(site, &stop_load).into_iter().chain(long_clients).chain(busy_clients);
     let clients = clients.map(|(name, client)| spawn_worker(name, client)).collect();
     let loaded = site.log.now();
     if plan.layout.sdk.has_early_exit {

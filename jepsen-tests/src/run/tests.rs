@@ -28,7 +28,7 @@ fn report(lines: &str) -> Report {
     let nodes = ["node-1", "node-2", "node-3"].map(|name| (name.to_owned(), String::new()));
     let header = serde_json::to_string(&header(&settings, &nodes, &faults)).expect("JSON");
     let history = History::read(format!("{header}\n{lines}").as_bytes()).expect("well-formed");
-    analyze(&history, &[], &[], None).expect("well-formed")
+    analyze(&history, &[], &[]).expect("well-formed")
 }
 
 const ASKED: &str =

@@ -22,9 +22,19 @@ pub(crate) const PRIMARY_HOST: Host = 2;
 /// The name under which the registry knows the callers.
 pub(crate) const CALLER_NAME: &str = "site-caller";
 
+/// A site test with one subject.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+pub enum Preset {
+    /// Up to 1,000 requests a second on kept connections, while each kind of process is restarted, killed and cut off.
+    Proxy,
+    /// Concurrent drains that compete for `minReady`, while the leader fails and balancers lose the registry.
+    Deploys,
+}
+
 /// The site at the start of a run. Every host has a balancer, and the first hosts have the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Layout {
+    pub preset: Option<Preset>,
     pub hosts: Host,
     pub nodes: Host,
     /// Whether the balancers reach the nodes without TLS.
@@ -108,6 +118,9 @@ impl Layout {
 
 impl fmt::Display for Layout {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(preset) = self.preset {
+            write!(f, "preset: {preset:?}; ")?;
+        }
         let plain = if self.is_plain { " without TLS" } else { "" };
         write!(f, "hosts: {}; nodes: {}{plain}", self.hosts, self.nodes)?;
         for Placement { service, hosts, copies, stops_first } in &self.placements {

@@ -89,6 +89,8 @@ pub(crate) struct Request {
     pub page: Page,
     pub kind: Kind,
     pub session: Option<Session>,
+    /// Whether an earlier request has used its connection.
+    pub is_on_kept_connection: bool,
     pub during: Range<u64>,
     /// `None` if no response arrived. A gRPC call that is refused has the corresponding HTTP status.
     pub status: Option<u16>,

@@ -323,7 +323,9 @@ impl Failure<'_> {
     /// A balancer that restarts accepts no connection while it finishes its requests, and until it has started again.
     /// It must not prolong that time for clients that reconnect.
     fn meets_closed_listener(&self, fault: &Fault) -> bool {
-        let is_refused = self.request.status.is_none() && self.log.copy_of(self.request).is_none();
+        let is_refused = !self.request.is_on_kept_connection
+            && self.request.status.is_none()
+            && self.log.copy_of(self.request).is_none();
         if !self.is_restart(fault) || !is_refused || !self.is_before_return(fault) {
             return false;
         }

@@ -6,8 +6,8 @@ use super::{check, missed};
 use crate::site_log::Service::{Mail, Pay, Web};
 use crate::site_log::{
     Access, Action, BalancerView, CALLER_NAME, Client, Command, Damage, Delivery, Deploy, Diagnosis, Edit,
-    Effect, Ending, Fault, Host, Instance, Kind, Layout, Page, Placement, Problem, Process, Request, Role,
-    SECOND, Service, ServiceView, Session, Setting, SiteLog, State, Survey, Write,
+    Effect, Ending, Fault, Host, Instance, Kind, Layout, Page, Placement, Preset, Problem, Process, Request,
+    Role, SECOND, Service, ServiceView, Session, Setting, SiteLog, State, Survey, Write,
 };
 
 mod changes;
@@ -131,6 +131,7 @@ impl Site {
             id: self.0.requests.len() as u64,
             kind: Kind::Get,
             session: None,
+            is_on_kept_connection: false,
             ending: Ending::Complete,
             during,
             status,
@@ -772,4 +773,22 @@ fn call_to_a_reused_port_may_break_when_the_other_program_ends() {
     reused().failed_call(31, Some(WEB_1)).gives("PortReused");
     reused().failed_call(60, Some(WEB_1)).gives("Served");
     reused().failed_call(29, Some(WEB_2)).lasting(1).gives("Served");
+}
+
+#[test]
+fn confirmed_drains_leave_min_ready_copies() {
+    let status = |host, copy: usize, is_up| Setting::Status { host, port: copy as u16, is_up };
+    let mut site = Site::new().set(10, Web, Setting::MinReady(1)).set(20, Web, status(1, WEB_1, false));
+    site.0.layout.preset = Some(Preset::Deploys);
+    site.gives("");
+    site.clone().set(30, Web, status(2, WEB_2, false)).gives("P2");
+    site.clone().set(25, Web, status(1, WEB_1, true)).set(30, Web, status(2, WEB_2, false)).gives("");
+    site.set(30, Web, status(2, WEB_2, false)).amend(|drain| drain.exit = Some(8)).gives("");
+}
+
+#[test]
+fn restart_of_a_balancer_excuses_no_request_on_a_kept_connection() {
+    let site = Site::new().fault(20..23, Effect::Restart(1)).refused(21);
+    site.gives("BalancerRestarted");
+    site.such_that(|request| request.is_on_kept_connection = true).gives("Served");
 }

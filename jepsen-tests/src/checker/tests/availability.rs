@@ -8,7 +8,7 @@ use crate::history::Coverage;
 #[track_caller]
 fn check(script: &str, expected: Expect) {
     let story = Script::with_coverage(script, Coverage { ok_percent_min: 20, ..Coverage::default() });
-    let report = analyze(&story.history, &story.transcripts, &[], None).expect("scripts are well-formed");
+    let report = analyze(&story.history, &story.transcripts, &[]).expect("scripts are well-formed");
     let lines: Vec<String> = report.violations.iter().map(|it| format!("{}: {}", it.rule, it.what)).collect();
     expected.assert_eq(&lines.join("\n"));
 }

@@ -19,8 +19,8 @@ fn check(script: &str, expected: Expect) {
         final_reads: true,
     };
     let story = Script::with_coverage(script, gates);
-    let report = crate::checker::analyze(&story.history, &story.transcripts, &[], None)
-        .expect("scripts are well-formed");
+    let report =
+        crate::checker::analyze(&story.history, &story.transcripts, &[]).expect("scripts are well-formed");
     expected.assert_eq(&report.gates.join("\n"));
 }
 
@@ -95,7 +95,7 @@ fn long_final_fault_is_required() {
         );
         let gates = Coverage { faults: vec!["pause-leader".into()], lasting: Some(2), ..Coverage::default() };
         let story = Script::with_coverage(&script, gates);
-        let report = crate::checker::analyze(&story.history, &story.transcripts, &[], None);
+        let report = crate::checker::analyze(&story.history, &story.transcripts, &[]);
         report.expect("scripts are well-formed").gates.join("\n")
     };
     let comes =
@@ -120,7 +120,7 @@ fn calls_to_healthy_majority_are_required() {
             "
         );
         let story = Script::with_coverage(&script, Coverage { majority_calls_min: 3, ..Coverage::default() });
-        let report = crate::checker::analyze(&story.history, &story.transcripts, &[], None);
+        let report = crate::checker::analyze(&story.history, &story.transcripts, &[]);
         report.expect("scripts are well-formed").gates.join("\n")
     };
     let under = |calls: u64| format!("{calls} calls were made while only a minority was faulty, under 3");
@@ -140,7 +140,7 @@ fn uncovered_revisions_are_limited() {
             5..6 register web-3 12 = 3
         ";
         let story = Script::with_coverage(script, Coverage { uncovered_percent_max, ..Coverage::default() });
-        let report = crate::checker::analyze(&story.history, &story.transcripts, &[], None);
+        let report = crate::checker::analyze(&story.history, &story.transcripts, &[]);
         report.expect("scripts are well-formed").gates.join("\n")
     };
     assert_eq!(missed(34), "");
@@ -162,7 +162,7 @@ fn each_checker_needs_input() {
     let missed = |script: &str| {
         let story = Script::with_coverage(script, Coverage { judged_min, ..Coverage::default() });
         let logs = [super::nodes::log("node-1", "0 1 0 blank")];
-        let report = crate::checker::analyze(&story.history, &story.transcripts, &logs, None);
+        let report = crate::checker::analyze(&story.history, &story.transcripts, &logs);
         report.expect("scripts are well-formed").gates.join("\n")
     };
     let idle = expect![[r#"
@@ -211,7 +211,7 @@ const LATE: &str = "
 /// Returns the report with one machine stall, given in milliseconds.
 fn report(script: &str, (from, until): (u64, u64)) -> Report {
     let story = Script::parse(script);
-    let report = crate::checker::analyze(&story.history, &story.transcripts, &[], None);
+    let report = crate::checker::analyze(&story.history, &story.transcripts, &[]);
     let stall = from * 1_000_000..until * 1_000_000;
     Report { stalls: vec![stall], ..report.expect("scripts are well-formed") }
 }

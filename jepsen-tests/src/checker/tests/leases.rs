@@ -263,7 +263,7 @@ fn e2_complete_logs_limit_extension_to_leader_changes() {
             "
         ));
         let logs = [log("node-1", &format!("0 1 0 blank\n 1 1 1 lease-1 10 1\n {node}"))];
-        let report = analyze(&story.history, &story.transcripts, &logs, None).expect("well-formed");
+        let report = analyze(&story.history, &story.transcripts, &logs).expect("well-formed");
         let found: Vec<String> =
             report.violations.iter().map(|it| format!("{}: {}", it.rule, it.what)).collect();
         expected.assert_eq(&found.join("\n"));

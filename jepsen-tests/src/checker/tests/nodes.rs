@@ -52,7 +52,7 @@ fn check(logs: &[NodeLog], expected: Expect) {
 #[track_caller]
 fn check_of(story: &str, logs: &[NodeLog], expected: Expect) {
     let story = Script::parse(story);
-    let report = analyze(&story.history, &story.transcripts, logs, None).expect("well-formed");
+    let report = analyze(&story.history, &story.transcripts, logs).expect("well-formed");
     let found: Vec<String> = report.violations.iter().map(|it| format!("{}: {}", it.rule, it.what)).collect();
     let found: String = found.iter().map(|it| format!("{it}\n")).collect();
     expected.assert_eq(&format!("{found}{} done", report.resolved.done));

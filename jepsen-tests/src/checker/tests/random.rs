@@ -95,7 +95,7 @@ fn searched(story: &Script) -> Answer {
 
 /// Returns the violations other than those of the search.
 fn revision_violations(story: &Script) -> Vec<String> {
-    let report = analyze(&story.history, &story.transcripts, &[], None).expect("scripts are well-formed");
+    let report = analyze(&story.history, &story.transcripts, &[]).expect("scripts are well-formed");
     let by_revision = report.violations.iter().filter(|it| !it.what.contains("are not linearizable"));
     by_revision.map(|it| format!("{}: {}", it.rule, it.what)).collect()
 }

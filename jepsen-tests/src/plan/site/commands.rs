@@ -115,7 +115,7 @@ pub(crate) fn resume_host(host: Host) -> Invocation {
     Invocation::new(action, "hosts resume", &[&format!("host-{host}")]).with("--deadline=10s")
 }
 
-fn set_min_ready(service: Service, count: u32) -> Invocation {
+pub(super) fn set_min_ready(service: Service, count: u32) -> Invocation {
     Invocation::set(service, Setting::MinReady(count), "service set").with(format!("--min-ready={count}"))
 }
 

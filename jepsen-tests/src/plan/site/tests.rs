@@ -1,8 +1,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::{Plan, Step, plan};
-use crate::site_log::{Effect, NEW_HOST, Role, Service};
+use super::{Plan, Step, plan, preset_plan};
+use crate::site_log::{Effect, NEW_HOST, Preset, Role, Service};
 
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -122,6 +122,23 @@ fn no_signal_is_planned_for_a_balancer_that_is_away() {
                 let is_apart = signal.during.end < away.during.start || returns < signal.during.start;
                 assert!(is_apart, "seed {seed}: {signal:?} and {away:?}");
             }
+        }
+    }
+}
+
+#[test]
+fn presets_have_each_of_their_faults_and_one_at_a_time() {
+    for (preset, kinds) in [(Preset::Proxy, 11), (Preset::Deploys, 5)] {
+        for seed in 0..50 {
+            let faults = preset_plan(preset, seed, LIMIT).faults;
+            assert!(faults.is_sorted_by(|one, next| one.during.end < next.during.start), "{faults:?}");
+            assert!(faults.iter().all(|fault| fault.during.end <= LIMIT), "{faults:?}");
+            let first_round: BTreeSet<(String, Duration)> = faults
+                .iter()
+                .take(kinds)
+                .map(|it| (it.effect.to_string(), it.during.end - it.during.start))
+                .collect();
+            assert_eq!(first_round.len(), kinds, "{faults:?}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Makes one request of any kind on its own connection, and compares the response with what a copy sends.
+//! Makes one request of any kind, and compares the response with what a copy sends.
 
 use std::net::SocketAddr;
 
@@ -24,9 +24,7 @@ use tokio_tungstenite::tungstenite::handshake::client::generate_key;
 use tokio_tungstenite::tungstenite::protocol::Role;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::wire::{
-    Body, COPY, FOREIGN, GRPC_STATUS, IN_FLIGHT, ORDER, Order, full, grpc_message, paced, streamed,
-};
+use super::wire::{Body, COPY, FOREIGN, GRPC_STATUS, IN_FLIGHT, ORDER, Order, full, paced, streamed};
 use crate::site_log::{Ending, Kind, Request};
 
 /// The size of each part of an upload. The whole is too large for a balancer to keep for a retry.
@@ -57,11 +55,28 @@ pub(super) async fn get(
 /// The length of a request's body. That of every third POST needs several large packets.
 pub(super) fn body_bytes(kind: Kind, id: u64) -> usize {
     match kind {
-        _ if kind.is_idempotent() => 0,
-        _ if kind.is_grpc() => grpc_message(&[]).len(),
+        _ if kind.is_idempotent() || kind.is_grpc() => 0,
         Kind::Upload => (kind.intervals() + 1) * UPLOAD_PART_BYTES,
         _ if id.is_multiple_of(3) => 3_000,
         _ => 1,
+    }
+}
+
+/// An HTTP/1 connection.
+pub(super) struct Connection {
+    sender: http1::SendRequest<Body>,
+    task: AbortOnDropHandle<hyper::Result<()>>,
+}
+
+impl Connection {
+    pub async fn open(stream: TcpStream) -> hyper::Result<Self> {
+        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
+        Ok(Self { sender, task: AbortOnDropHandle::new(tokio::spawn(connection.with_upgrades())) })
+    }
+
+    /// Returns false if the server has closed the connection, or has announced that in its last response.
+    pub async fn is_usable(&mut self) -> bool {
+        self.sender.ready().await.is_ok()
     }
 }
 
@@ -75,17 +90,17 @@ pub(super) struct Exchange<'a> {
 
 impl Exchange<'_> {
     /// Fails if the client would see an error of the connection or the stream.
-    pub async fn run(mut self, stream: TcpStream) -> anyhow::Result<Ending> {
+    pub async fn over_http2(mut self, stream: TcpStream) -> anyhow::Result<Ending> {
+        let (mut sender, connection) = http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await?;
+        let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
+        let response = sender.send_request(self.request()?).await?;
+        self.read(response).await
+    }
+
+    /// Fails if the client would see an error of the connection.
+    pub async fn over_http1(mut self, connection: &mut Connection) -> anyhow::Result<Ending> {
         let kind = self.order.kind;
-        let stream = TokioIo::new(stream);
-        if kind.is_grpc() {
-            let (mut sender, connection) = http2::handshake(TokioExecutor::new(), stream).await?;
-            let _connection = AbortOnDropHandle::new(tokio::spawn(connection));
-            let response = sender.send_request(self.request()?).await?;
-            return self.read(response).await;
-        }
-        let (mut sender, connection) = http1::handshake(stream).await?;
-        let connection = AbortOnDropHandle::new(tokio::spawn(connection.with_upgrades()));
+        let Connection { sender, task } = connection;
         let queries = if kind == Kind::BusyConnection { kind.intervals() } else { 1 };
         for query in 0..queries {
             self.order.query = query;
@@ -96,7 +111,7 @@ impl Exchange<'_> {
                 return Ok(ending);
             }
         }
-        if kind == Kind::IdleConnection && timeout(kind.duration(), connection).await.is_ok() {
+        if kind == Kind::IdleConnection && timeout(kind.duration(), task).await.is_ok() {
             anyhow::bail!("the idle connection was closed");
         }
         Ok(Ending::Complete)
@@ -104,13 +119,14 @@ impl Exchange<'_> {
 
     fn request(&self) -> anyhow::Result<http::Request<Body>> {
         let Order { kind, body_bytes, .. } = self.order;
+        let body = self.order.body();
         let (host, path) = self.record.page.address();
         let mut request = http::Request::builder()
             .method(if kind.is_idempotent() { Method::GET } else { Method::POST })
             .header(ORDER, serde_json::to_string(&self.order)?);
         if kind.is_grpc() {
             request = request.uri(format!("http://{host}/test.Pay/{kind:?}")).header(TE, "trailers");
-            return Ok(request.header(CONTENT_TYPE, "application/grpc").body(full(grpc_message(&[])))?);
+            return Ok(request.header(CONTENT_TYPE, "application/grpc").body(full(body))?);
         }
         request = request.uri(path).header(HOST, host);
         if let Some(cookie) = self.cookie.as_deref() {
@@ -125,11 +141,12 @@ impl Exchange<'_> {
                 .header(SEC_WEBSOCKET_KEY, generate_key())
                 .body(full("")),
             Kind::Upload => {
-                let part = Bytes::from_static(&[b'x'; UPLOAD_PART_BYTES]);
-                let parts = paced(std::iter::repeat_n(part, body_bytes / UPLOAD_PART_BYTES));
+                let parts: Vec<Bytes> =
+                    body.chunks(UPLOAD_PART_BYTES).map(|part| body.slice_ref(part)).collect();
+                let parts = paced(parts.into_iter());
                 request.header(CONTENT_LENGTH, body_bytes).body(streamed(parts.map(Frame::data)))
             }
-            _ => request.body(full("x".repeat(body_bytes))),
+            _ => request.body(full(body)),
         };
         Ok(request?)
     }

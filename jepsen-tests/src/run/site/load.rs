@@ -14,13 +14,13 @@ use tokio_util::sync::CancellationToken;
 use super::super::net;
 use super::caller;
 use super::context::{HTTP_PORT, INTERNAL_PORT, Log, Site, network_host};
-use super::exchange::{Exchange, body_bytes, connect};
+use super::exchange::{Connection, Exchange, body_bytes, connect};
 use super::wire::Order;
 use crate::plan::rng;
 use crate::plan::site::TCP_PORT;
 use crate::site_log::{
-    Client, Ending, Host, Kind, NEW_HOST, PART_INTERVAL, Page, Process, REQUEST_TIMEOUT, Request, Role,
-    Service, Session,
+    Client, Ending, Host, Kind, NEW_HOST, PART_INTERVAL, Page, Preset, Process, REQUEST_TIMEOUT, Request,
+    Role, Service, Session,
 };
 
 /// Each balancer and the caller get ten short requests a second. None waits for the previous one.
@@ -51,6 +51,15 @@ const PAUSE_MS: Range<u64> = 200..2_000;
 const BLOCKING_PAUSE_MS: Range<u64> = 8_000..16_000;
 /// The requests that follow a login. An open page keeps polling even if its session is lost.
 const POLLS: usize = 10;
+/// The busy clients of three balancers send up to 960 requests a second.
+const BUSY_CLIENTS: usize = 8;
+const BUSY_EVERY: Duration = Duration::from_millis(25);
+/// With this work, a copy nearly always has a request of a busy client when it is killed.
+const BUSY_WORK: Duration = Duration::from_millis(10);
+/// The time that a busy client waits after a failure.
+const BUSY_BACKOFF: Duration = Duration::from_millis(250);
+/// The largest body of a busy client, which exceeds a balancer's read buffer.
+const BUSY_BODY_BYTES: usize = 24 * 1024;
 
 /// The name and the task of a client. The task ends when its last request has.
 type Task = (String, BoxFuture<'static, ()>);
@@ -92,6 +101,23 @@ pub(super) fn long_clients(site: &Site<'_>, seed: u64, stop: &CancellationToken)
             let pause_ms = if blocks { BLOCKING_PAUSE_MS } else { PAUSE_MS };
             let task = one_at_a_time(Visit::new(site, host, kind), pause_ms, rng(seed, &name), stop.clone());
             tasks.push(while_listed(site, host, (name, task.boxed()), stop));
+        }
+    }
+    tasks
+}
+
+/// Returns the clients that keep their connections. Only the preset `proxy` has them.
+pub(super) fn busy_clients(site: &Site<'_>, seed: u64, stop: &CancellationToken) -> Vec<Task> {
+    let mut tasks = Vec::new();
+    if site.layout.preset != Some(Preset::Proxy) {
+        return tasks;
+    }
+    for host in 1..=site.layout.hosts {
+        for number in 1..=BUSY_CLIENTS {
+            let name = format!("busy client {number} of {}", Role::Balancer(host));
+            let visit = Visit { work: BUSY_WORK, ..Visit::new(site, host, Kind::Get) };
+            let task = on_one_connection(visit, rng(seed, &name), stop.clone());
+            tasks.push((name, task.boxed()));
         }
     }
     tasks
@@ -142,6 +168,22 @@ async fn one_at_a_time(first: Visit, pause_ms: Range<u64>, mut rng: Rng, stop: C
     }
 }
 
+async fn on_one_connection(mut visit: Visit, mut rng: Rng, stop: CancellationToken) {
+    let mut ticks = interval(BUSY_EVERY);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+    let mut connection = None;
+    while stop.run_until_cancelled(ticks.tick()).await.is_some() {
+        visit.kind = if rng.bool() { Kind::Get } else { Kind::Post };
+        // A POST without a body is the easiest for a balancer to repeat by mistake.
+        let is_empty = visit.kind == Kind::Get || rng.u8(..3) == 0;
+        visit.body_bytes = Some(if is_empty { 0 } else { rng.usize(..=BUSY_BODY_BYTES) });
+        if !visit.make_on(&mut connection).await.is_served() {
+            connection = None;
+            sleep(BUSY_BACKOFF).await;
+        }
+    }
+}
+
 /// A client that is about to make a request.
 #[derive(Clone)]
 pub(super) struct Visit {
@@ -150,6 +192,8 @@ pub(super) struct Visit {
     page: Page,
     kind: Kind,
     work: Duration,
+    /// Replaces the usual length for the kind.
+    body_bytes: Option<usize>,
     session: Option<Session>,
     cookie: Option<String>,
     namespace: String,
@@ -188,6 +232,7 @@ impl Visit {
             page,
             kind,
             work,
+            body_bytes: None,
             session: None,
             cookie: None,
             namespace,
@@ -196,8 +241,13 @@ impl Visit {
         }
     }
 
-    /// Makes the request, and records it.
+    /// Makes the request on a connection of its own, and records it.
     pub async fn make(&mut self) -> Request {
+        self.make_on(&mut None).await
+    }
+
+    /// Uses the `kept` connection if it is still open, and otherwise leaves a new one there.
+    async fn make_on(&mut self, kept: &mut Option<Connection>) -> Request {
         let Self { via, client, page, kind, session, .. } = *self;
         let id = self.log.new_request_id();
         let order = Order {
@@ -206,7 +256,7 @@ impl Visit {
             via,
             kind,
             work_ms: self.work.as_millis() as u64,
-            body_bytes: body_bytes(kind, id),
+            body_bytes: self.body_bytes.unwrap_or_else(|| body_bytes(kind, id)),
             session: session.map(|session| session.copy),
         };
         let begun = self.log.now();
@@ -217,6 +267,7 @@ impl Visit {
             page,
             kind,
             session,
+            is_on_kept_connection: false,
             during: begun..begun,
             status: None,
             ending: Ending::TimedOut,
@@ -226,7 +277,7 @@ impl Visit {
             error: String::new(),
         };
         let patience = kind.duration() + Duration::from_nanos(REQUEST_TIMEOUT);
-        match timeout(patience, Box::pin(self.send(order, &mut request))).await {
+        match timeout(patience, Box::pin(self.send(order, kept, &mut request))).await {
             Ok(Ok(ending)) => request.ending = ending,
             Ok(Err(error)) => {
                 request.ending = Ending::Broken;
@@ -239,7 +290,18 @@ impl Visit {
         request
     }
 
-    async fn send(&mut self, order: Order, record: &mut Request) -> anyhow::Result<Ending> {
+    async fn send(
+        &mut self,
+        order: Order,
+        kept: &mut Option<Connection>,
+        record: &mut Request,
+    ) -> anyhow::Result<Ending> {
+        if let Some(connection) = kept
+            && connection.is_usable().await
+        {
+            record.is_on_kept_connection = true;
+            return Exchange { order, record, cookie: &mut self.cookie }.over_http1(connection).await;
+        }
         let mut stream = connect(&self.namespace, self.to).await?;
         if self.via == Role::Caller {
             let picked = caller::read_pick(&mut stream).await?;
@@ -249,6 +311,10 @@ impl Visit {
             };
             record.picked = self.log.with(|log| log.copies.iter().rposition(is_picked));
         }
-        Exchange { order, record, cookie: &mut self.cookie }.run(stream).await
+        let exchange = Exchange { order, record, cookie: &mut self.cookie };
+        if order.kind.is_grpc() {
+            return exchange.over_http2(stream).await;
+        }
+        exchange.over_http1(kept.insert(Connection::open(stream).await?)).await
     }
 }

@@ -50,6 +50,15 @@ impl Order {
         }
     }
 
+    /// The body of the request. It names the request, so that a copy notices bytes that belong to another.
+    pub fn body(self) -> Bytes {
+        if self.kind.is_grpc() {
+            return grpc_message(&[]);
+        }
+        let line = format!("request {}\n", self.id);
+        Bytes::from(line.repeat(self.body_bytes.div_ceil(line.len()))).slice(..self.body_bytes)
+    }
+
     pub fn is_endless(self) -> bool {
         matches!(self.kind, Kind::Events | Kind::WebSocket)
     }

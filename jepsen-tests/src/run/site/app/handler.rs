@@ -73,9 +73,7 @@ impl Handler {
         let parts = paced((0..count).map(move |number| order.part(number))).map(Frame::data);
         let response = match order.kind {
             _ if self.fails => response.status(500).body(full("this release fails")),
-            _ if body.len() != order.body_bytes => {
-                response.status(400).body(full("the body has another length"))
-            }
+            _ if body != order.body() => response.status(400).body(full("the body has changed")),
             _ if order.session.is_some_and(|copy| copy != self.index) => {
                 response.status(401).body(full("unknown session"))
             }
