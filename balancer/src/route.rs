@@ -256,7 +256,7 @@ impl Route {
     }
 
     /// Derives the session cookie's name from the target services. It ignores weights and versions, so that sessions
-    /// survive a rollout.
+    /// survive a deploy.
     fn session<'s>(&self, selector: impl Fn(usize) -> &'s Selector) -> Arc<str> {
         let service = |t: &Target| Selector { version: None, ..selector(t.selector).clone() }.key();
         let mut keys: Vec<u64> = self.all_targets().iter().map(service).collect();

@@ -3,7 +3,7 @@
 mod backup;
 mod barriers;
 mod builder;
-mod rollouts;
+mod deploys;
 mod tokens;
 mod traffic;
 

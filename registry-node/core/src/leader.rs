@@ -5,6 +5,7 @@
 //! responds from a stale roster or catalog. `registry::deploys` sends the calls here from any node.
 
 mod availability;
+mod deploys;
 mod drain;
 mod latency;
 mod lineage;
@@ -13,7 +14,6 @@ mod message;
 mod nodes;
 mod readers;
 mod relay;
-mod rollouts;
 mod roster;
 mod tables;
 mod traffic;
@@ -40,7 +40,7 @@ use self::{latency::Observed, readers::Readers, relay::Relay};
 pub(crate) use self::{
     lineage::{log_rollback, rollback_command},
     logs::PAGE_WAIT,
-    message::{Call, LogCall, Reply, Response, RolloutCall, RolloutResponse},
+    message::{Call, DeployCall, DeployResponse, LogCall, Reply, Response},
 };
 pub use self::{
     message::NodeReport,

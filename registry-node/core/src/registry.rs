@@ -35,8 +35,8 @@ pub use self::{
     },
     deploys::{
         barriers::{Drained, Revised, WAIT_MAX},
+        engine::{DeployChange, DeployList},
         pauses::Pause,
-        rollouts::{DeployChange, DeployList},
     },
     gate::Gate,
     handle::{Client, Registry},

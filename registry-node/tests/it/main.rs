@@ -46,6 +46,8 @@ mod corruption;
 #[cfg(feature = "system-tests")]
 mod damage;
 #[cfg(feature = "system-tests")]
+mod deploy_engine;
+#[cfg(feature = "system-tests")]
 mod deploys;
 #[cfg(feature = "system-tests")]
 mod disk;
@@ -79,8 +81,6 @@ mod reads;
 mod registryctl;
 #[cfg(feature = "system-tests")]
 mod rollbacks;
-#[cfg(feature = "system-tests")]
-mod rollouts;
 #[cfg(feature = "system-tests")]
 mod slow;
 #[cfg(feature = "system-tests")]

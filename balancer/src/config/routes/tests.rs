@@ -408,7 +408,7 @@ fn session_cookie_name_depends_on_target_services() {
     )
     .expect("the configuration is valid");
     let names: Vec<&str> = config.routes.all().iter().take(6).map(|route| &*route.session).collect();
-    // Versions and weights do not affect the name, so sessions survive a rollout.
+    // Versions and weights do not affect the name, so sessions survive a deploy.
     expect!["LBSESSION_3b637d1c LBSESSION_3b637d1c LBSESSION_5d76f683 LBSESSION_3b637d1c LBSESSION_3b637d1c LBSESSION"]
         .assert_eq(&names.join(" "));
 }

@@ -80,7 +80,7 @@ pub enum Call {
     /// Returns [`Response::Traffic`].
     Traffic(TrafficFilter),
     Unused(Unused),
-    /// A [`RolloutCall`] in JSON. Returns [`Response::Json`].
+    /// A [`DeployCall`] in JSON. Returns [`Response::Json`].
     Json(String),
     /// [`Call::Report`] with the observations of its traffic.
     ObservedReport(Acknowledgement, Box<Extension>, Vec<(usize, Observations)>),
@@ -127,22 +127,22 @@ pub enum LogCall {
 /// A call about the deploys of a service.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[expect(clippy::large_enum_variant, reason = "most calls are those of followers")]
-pub enum RolloutCall {
-    /// Returns [`RolloutResponse::Applied`] or [`RolloutResponse::Refused`].
+pub enum DeployCall {
+    /// Returns [`DeployResponse::Applied`] or [`DeployResponse::Refused`].
     Request { service: ServiceName, request: Request, cause: Cause },
-    /// Returns [`RolloutResponse::Assignment`]. With `holds`, the leader waits a while if its revision is `known`.
+    /// Returns [`DeployResponse::Assignment`]. With `holds`, the leader waits a while if its revision is `known`.
     Follow { service: ServiceName, report: FollowerReport, known: u64, holds: bool },
-    /// Returns [`RolloutResponse::Progress`], with one entry for each service.
+    /// Returns [`DeployResponse::Progress`], with one entry for each service.
     Progress(Vec<ServiceName>),
-    /// Returns [`RolloutResponse::Placements`], from after the key `after`.
+    /// Returns [`DeployResponse::Placements`], from after the key `after`.
     Placements { service: Option<ServiceName>, after: String },
-    /// Returns [`RolloutResponse::Expired`].
+    /// Returns [`DeployResponse::Expired`].
     Expired(InstanceId),
 }
 
-/// The result of a [`RolloutCall`].
+/// The result of a [`DeployCall`].
 #[derive(Debug, Serialize, Deserialize)]
-pub enum RolloutResponse {
+pub enum DeployResponse {
     Applied {
         changed: bool,
         current: String,
@@ -157,7 +157,7 @@ pub enum RolloutResponse {
         page: Vec<Placement>,
         more: bool,
     },
-    /// Like [`RolloutResponse::Refused`], because of lost balancers.
+    /// Like [`DeployResponse::Refused`], because of lost balancers.
     LostBalancers(String),
     /// The instance, if a balancer serves it although its lease has expired.
     Expired(Option<ExpiredInstance>),
@@ -205,7 +205,7 @@ pub enum Response {
     Reports(Vec<ParticipantReport>),
     Traffic(TrafficList),
     Unused(Unused),
-    /// A [`RolloutResponse`] in JSON.
+    /// A [`DeployResponse`] in JSON.
     Json(String),
     UnservedRoutes(Vec<UnservedRoutes>),
     LogSources(Vec<LogSource>),

@@ -2,10 +2,10 @@
 
 pub(super) mod availability;
 pub(super) mod barriers;
+pub(super) mod engine;
 pub(super) mod logs;
 pub(super) mod overview;
 pub(super) mod participants;
 pub(super) mod pauses;
 pub(super) mod placements;
-pub(super) mod rollouts;
 pub(super) mod traffic;

@@ -266,7 +266,7 @@ fn a_new_leader_waits_for_reports_before_it_drains() {
     leader.ack("p", &[]);
     assert_eq!(leader.decision("a"), "wait");
     leader.pass(1);
-    assert_eq!(leader.decision("a"), "guarded", "an unreachable participant blocks no rollout");
+    assert_eq!(leader.decision("a"), "guarded", "an unreachable participant blocks no deploy");
 }
 
 #[test]

@@ -10,7 +10,7 @@ use registry_catalog::{
 
 use crate::{
     access::Need,
-    leader::{RolloutCall, RolloutResponse},
+    leader::{DeployCall, DeployResponse},
     registry::{Answer, Caller, Error, Registry, unexpected},
 };
 
@@ -25,9 +25,9 @@ impl Registry {
         let core = self.authorize("list_placements", Need::read(service.as_ref()))?;
         let last_key = |page: &[Placement]| page.last().map(|it| PlacementRow::key(&it.service, &it.host));
         loop {
-            let call = RolloutCall::Placements { service: service.clone(), after };
-            let (revision, RolloutResponse::Placements { mut page, more }) =
-                core.ask_rollout(call, Duration::ZERO, &mut false).await?
+            let call = DeployCall::Placements { service: service.clone(), after };
+            let (revision, DeployResponse::Placements { mut page, more }) =
+                core.ask_engine(call, Duration::ZERO, &mut false).await?
             else {
                 return Err(unexpected());
             };

@@ -11,7 +11,7 @@ use registry_catalog::{Command, InstanceId, Outcome, Role, ServiceName, Spec, St
 
 use crate::{
     access::Need,
-    leader::{RolloutCall, RolloutResponse},
+    leader::{DeployCall, DeployResponse},
     registry::{Caller, Core, Error, Registry, unexpected},
 };
 
@@ -35,9 +35,9 @@ impl Registry {
         if !may_be_served || order == Some(Status::Up) {
             return Ok(());
         }
-        let call = RolloutCall::Expired(id.clone());
-        let (_, RolloutResponse::Expired(found)) =
-            Box::pin(core.ask_rollout(call, Duration::ZERO, &mut false)).await?
+        let call = DeployCall::Expired(id.clone());
+        let (_, DeployResponse::Expired(found)) =
+            Box::pin(core.ask_engine(call, Duration::ZERO, &mut false)).await?
         else {
             return Err(unexpected());
         };

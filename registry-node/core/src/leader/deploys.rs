@@ -18,7 +18,7 @@ use tracing::{info, warn};
 
 use super::{
     Inner, TICK, Term,
-    message::{RolloutCall, RolloutResponse},
+    message::{DeployCall, DeployResponse},
 };
 use crate::{
     cause::{Cause, registry_cause},
@@ -147,48 +147,48 @@ impl Inner {
     pub(super) async fn serve_json(&self, term: u64, call: &str) -> Result<String, Error> {
         let call = serde_json::from_str(call)
             .map_err(|error| Error::Refused { why: format!("failed to decode a forwarded call: {error}") })?;
-        let response = Box::pin(self.serve_rollout(term, &call)).await?;
+        let response = Box::pin(self.serve_deploy_call(term, &call)).await?;
         Ok(serde_json::to_string(&response).expect("the fields are plain data"))
     }
 
-    async fn serve_rollout(&self, term: u64, call: &RolloutCall) -> Result<RolloutResponse, Error> {
+    async fn serve_deploy_call(&self, term: u64, call: &DeployCall) -> Result<DeployResponse, Error> {
         match call {
-            RolloutCall::Request { service, request, cause } => {
+            DeployCall::Request { service, request, cause } => {
                 let response = self.request(term, service, request, cause).await?;
-                if !matches!(response, RolloutResponse::Queued(_)) {
+                if !matches!(response, DeployResponse::Queued(_)) {
                     let _ = self.look(term, |term, _| term.engine.dequeue(service, request)); // a new term has no queue
                 }
                 match (request, response) {
-                    (Request::AbortCommand { task }, RolloutResponse::Applied { changed, .. }) => {
+                    (Request::AbortCommand { task }, DeployResponse::Applied { changed, .. }) => {
                         self.look(term, |term, catalog| {
                             let running =
                                 term.engine.running_command((catalog, &term.tracker), service, *task);
-                            RolloutResponse::Command { changed, running }
+                            DeployResponse::Command { changed, running }
                         })
                     }
                     (_, response) => Ok(response),
                 }
             }
-            RolloutCall::Placements { service, after } => {
+            DeployCall::Placements { service, after } => {
                 let read = self.read(|term, catalog, _| {
                     let mut all = term.engine.placements((catalog, &term.tracker), service.as_ref(), after);
                     let page = all.by_ref().take(PAGE_MAX).collect();
-                    RolloutResponse::Placements { page, more: all.next().is_some() }
+                    DeployResponse::Placements { page, more: all.next().is_some() }
                 });
                 read.await
             }
-            RolloutCall::Expired(id) => {
-                self.look(term, |term, _| RolloutResponse::Expired(term.tracker.expired_instance(id)))
+            DeployCall::Expired(id) => {
+                self.look(term, |term, _| DeployResponse::Expired(term.tracker.expired_instance(id)))
             }
-            RolloutCall::Follow { service, report, known, holds } => {
+            DeployCall::Follow { service, report, known, holds } => {
                 self.follow(term, service, report, (*known, *holds)).await
             }
-            RolloutCall::Progress(services) => self.look(term, |term, _| {
+            DeployCall::Progress(services) => self.look(term, |term, _| {
                 let progress = |service| Progress {
                     output: term.engine.output(service).filter(|_| services.len() == 1).cloned(),
                     ..term.engine.progress(service).cloned().unwrap_or_default()
                 };
-                RolloutResponse::Progress(services.iter().map(progress).collect::<Vec<Progress>>())
+                DeployResponse::Progress(services.iter().map(progress).collect::<Vec<Progress>>())
             }),
         }
     }
@@ -199,25 +199,25 @@ impl Inner {
         service: &ServiceName,
         request: &Request,
         cause: &Cause,
-    ) -> Result<RolloutResponse, Error> {
+    ) -> Result<DeployResponse, Error> {
         self.confirm(term).await?;
         for _ in 0..ATTEMPTS_MAX {
             let cause = cause.now();
             let applied = self.look(term, |term, catalog| {
                 let state = (catalog, &term.tracker);
                 if let Some(obstacle) = term.engine.queue(state, service, request)? {
-                    return Ok(ControlFlow::Break(RolloutResponse::Queued(obstacle)));
+                    return Ok(ControlFlow::Break(DeployResponse::Queued(obstacle)));
                 }
                 let (id, transition) = term.engine.request(state, service, request, &cause)?;
                 Ok(match term.engine.objection(state, &transition.rows) {
-                    Some(why) => ControlFlow::Break(RolloutResponse::LostBalancers(why)),
+                    Some(why) => ControlFlow::Break(DeployResponse::LostBalancers(why)),
                     None => ControlFlow::Continue((id, transition)),
                 })
             })?;
             let (id, Transition { rows, writes, .. }) = match applied {
                 Ok(ControlFlow::Continue(applied)) => applied,
                 Ok(ControlFlow::Break(response)) => return Ok(response),
-                Err(why) => return Ok(RolloutResponse::Refused(why)),
+                Err(why) => return Ok(DeployResponse::Refused(why)),
             };
             let changed = !writes.is_empty();
             if changed {
@@ -227,12 +227,12 @@ impl Inner {
                     _ => {
                         let why = "the registry's settings or deploys have reached their size limit: reset the settings \
                                    of services that no longer exist";
-                        return Ok(RolloutResponse::Refused(why.to_owned()));
+                        return Ok(DeployResponse::Refused(why.to_owned()));
                     }
                 }
             }
             let deploy = rows.deploys.into_iter().find(|deploy| deploy.id == id).map(Box::new);
-            return Ok(RolloutResponse::Applied { changed, current: rows.versions.current, deploy });
+            return Ok(DeployResponse::Applied { changed, current: rows.versions.current, deploy });
         }
         Err(Error::Overloaded { what: format!("changes to the deploys of {service}") })
     }
@@ -243,7 +243,7 @@ impl Inner {
         service: &ServiceName,
         report: &FollowerReport,
         (known, holds): (u64, bool),
-    ) -> Result<RolloutResponse, Error> {
+    ) -> Result<DeployResponse, Error> {
         let began = Instant::now();
         let heard = self.look(term, |term, catalog| {
             term.engine.hear((catalog, &term.tracker), service, report, began.into_std())
@@ -280,6 +280,6 @@ impl Inner {
             Some(assignment)
         })?;
         // The call has taken so long that the follower is forgotten. It is sent again.
-        assignment.map(|it| RolloutResponse::Assignment(Box::new(it))).ok_or(Error::NoLeader)
+        assignment.map(|it| DeployResponse::Assignment(Box::new(it))).ok_or(Error::NoLeader)
     }
 }

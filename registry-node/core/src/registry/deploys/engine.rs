@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::{
     access::Need,
     consensus,
-    leader::{Call, Response, RolloutCall, RolloutResponse},
+    leader::{Call, DeployCall, DeployResponse, Response},
     registry::{Answer, Caller, Core, Error, Registry, refused, unexpected},
 };
 
@@ -66,10 +66,10 @@ impl Registry {
             operation,
             || json!({ "service": service.as_str(), "version": version, "by": caller.by, "why": caller.why }),
         );
-        let call = RolloutCall::Request { service, request, cause: self.cause(caller.by, caller.why) };
+        let call = DeployCall::Request { service, request, cause: self.cause(caller.by, caller.why) };
         let mut sent = false;
-        let result = match core.ask_rollout(call, Duration::ZERO, &mut sent).await {
-            Ok((revision, RolloutResponse::Applied { changed, current, deploy })) => {
+        let result = match core.ask_engine(call, Duration::ZERO, &mut sent).await {
+            Ok((revision, DeployResponse::Applied { changed, current, deploy })) => {
                 entry.set("changed", changed);
                 entry.set("deploy", deploy.as_ref().map(|deploy| deploy.id));
                 Ok(core.answer_at(
@@ -82,19 +82,19 @@ impl Registry {
                     },
                 ))
             }
-            Ok((revision, RolloutResponse::Queued(queued_behind))) => {
+            Ok((revision, DeployResponse::Queued(queued_behind))) => {
                 entry.set("changed", false);
                 Ok(core.answer_at(revision, DeployChange { queued_behind, ..DeployChange::default() }))
             }
-            Ok((revision, RolloutResponse::Command { changed, running })) => {
+            Ok((revision, DeployResponse::Command { changed, running })) => {
                 entry.set("changed", changed);
                 Ok(core.answer_at(
                     revision,
                     DeployChange { changed, command: running, ..DeployChange::default() },
                 ))
             }
-            Ok((_, RolloutResponse::Refused(why))) => Err(refused(why)),
-            Ok((_, RolloutResponse::LostBalancers(why))) => Err(Error::LostBalancers { why }),
+            Ok((_, DeployResponse::Refused(why))) => Err(refused(why)),
+            Ok((_, DeployResponse::LostBalancers(why))) => Err(Error::LostBalancers { why }),
             Ok(_) => Err(unexpected()),
             Err(Error::Consensus(
                 cause @ (consensus::Error::NoLeader | consensus::Error::NotReady { .. }),
@@ -140,9 +140,9 @@ impl Registry {
         let mut running: Vec<_> =
             answer.value.services.iter_mut().filter(|(rows, _)| is_live(rows)).collect();
         if !running.is_empty() {
-            let call = RolloutCall::Progress(running.iter().map(|(rows, _)| rows.service.clone()).collect());
-            let (_, RolloutResponse::Progress(all)) =
-                core.ask_rollout(call, Duration::ZERO, &mut false).await?
+            let call = DeployCall::Progress(running.iter().map(|(rows, _)| rows.service.clone()).collect());
+            let (_, DeployResponse::Progress(all)) =
+                core.ask_engine(call, Duration::ZERO, &mut false).await?
             else {
                 return Err(unexpected());
             };
@@ -165,10 +165,10 @@ impl Registry {
         report.owner = self.identity().name().to_string();
         // At the limit, the call is still served, so that the follower does not seem to have vanished.
         let permit = core.deploys.table_polls.try_acquire().ok();
-        let call = RolloutCall::Follow { service, report, known, holds: permit.is_some() };
+        let call = DeployCall::Follow { service, report, known, holds: permit.is_some() };
         let mut sent = false;
-        match self.while_valid(Box::pin(core.ask_rollout(call, FOLLOW_HOLD_MAX, &mut sent))).await? {
-            (revision, RolloutResponse::Assignment(assignment)) => Ok(core.answer_at(revision, *assignment)),
+        match self.while_valid(Box::pin(core.ask_engine(call, FOLLOW_HOLD_MAX, &mut sent))).await? {
+            (revision, DeployResponse::Assignment(assignment)) => Ok(core.answer_at(revision, *assignment)),
             _ => Err(unexpected()),
         }
     }
@@ -176,12 +176,12 @@ impl Registry {
 
 impl Core {
     /// Sends a call to the leader, which may hold it for `hold`.
-    pub(in crate::registry) async fn ask_rollout(
+    pub(in crate::registry) async fn ask_engine(
         &self,
-        call: RolloutCall,
+        call: DeployCall,
         hold: Duration,
         sent: &mut bool,
-    ) -> Result<(u64, RolloutResponse), Error> {
+    ) -> Result<(u64, DeployResponse), Error> {
         let call = Call::Json(serde_json::to_string(&call).expect("the fields are plain data"));
         match self.ask_leader(call, Instant::now() + hold, sent).await? {
             (revision, Response::Json(json)) => {
