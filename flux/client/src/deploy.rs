@@ -125,7 +125,7 @@ pub struct DeployChange {
 pub struct ServiceDeploys {
     /// The service.
     pub service: String,
-    /// The version that followers run.
+    /// The version that supervisors run.
     pub current_version: String,
     /// The version before it, or empty.
     pub previous_version: String,
@@ -226,13 +226,13 @@ pub struct DeployStage {
     pub new_failures: u64,
 }
 
-/// A follower, or the instances that other tools have started at one address.
+/// A supervisor, or the instances that other tools have started at one address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct DeployHost {
     /// Its name or address.
     pub name: String,
-    /// Whether it is a follower.
+    /// Whether it is a supervisor.
     pub follows: bool,
     /// One of `waiting`, `starting`, `ready`, `failed`, `vanished`, `stopping` and `done`.
     pub state: String,

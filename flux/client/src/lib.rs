@@ -15,7 +15,6 @@ mod discovery;
 mod env;
 mod error;
 mod failover;
-mod follower;
 mod home;
 mod injected;
 mod instance;
@@ -39,6 +38,7 @@ mod routes;
 mod serve;
 mod settings;
 mod signal;
+mod supervision;
 mod survey;
 // Balancers and `registryctl` use this. It is not part of the stable API.
 #[doc(hidden)]
@@ -64,12 +64,11 @@ pub use deploy::{
 pub use deploy_routing::{DeployPhase, DeployRouting};
 pub use discovery::{Changes, Discovery, Picked, Target};
 pub use error::{Code, Error};
-pub use flux_records::follow::{Assignment, CopyReport, CopyState};
+pub use flux_records::supervision::{Assignment, CopyReport, CopyState};
 // The balancer shares this. It is not part of the stable API.
 #[doc(hidden)]
 pub use flux_records::rotation;
 pub use flux_records::{Placement, check_version};
-pub use follower::{FOLLOWER_KEY, Follower};
 pub use instance::{Instance, Status, TTL_DEFAULT, WEIGHT_DEFAULT};
 pub use keys::{
     FailedCheck, KEY_BYTES_MAX, KeyChange, KeyEntry, KeySelector, KeyUpdate, KeyWatch, Keys, OperationResult,
@@ -77,6 +76,7 @@ pub use keys::{
 };
 pub use lock::{Acquisition, Lock, LockGuard};
 pub use participant::{Participant, Report};
+pub use supervision::{SUPERVISOR_ID_KEY, Supervision};
 // The balancer counts with this. It is not part of the stable API.
 #[doc(hidden)]
 pub use participant::attempts;

@@ -7,7 +7,6 @@ pub mod deadline;
 mod deploys;
 pub mod drain;
 pub mod floating;
-pub mod follow;
 pub mod history;
 pub mod internal;
 pub mod json_only;
@@ -22,6 +21,7 @@ pub mod released_texts;
 pub mod rotation;
 pub mod slot;
 pub mod standby;
+pub mod supervision;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -34,8 +34,8 @@ pub use self::notice::{EncodedNotice, ExpiredInstance, Notice, Topic};
 pub use self::pause::{Pause, PauseOwner};
 pub use self::placement::{Digests, Placement, PlacementRow, host_of_url};
 pub use self::release::{
-    CHECKING_KEY, FOLLOWER_KEY, GENERATION_KEY, ON_AUTOMATIC_PORT, ON_FIXED_PORT, PinnedImage, ReleaseId,
-    SUPERVISOR_KEY,
+    CHECKING_KEY, GENERATION_KEY, ON_AUTOMATIC_PORT, ON_FIXED_PORT, PinnedImage, ReleaseId,
+    SUPERVISOR_ID_KEY, SUPERVISOR_KEY,
 };
 pub use self::table::{KEY_SEPARATOR, Limits, Table, UnknownTable};
 pub use self::version::{VERSION_BYTES_MAX, check_version};

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::KEY_SEPARATOR;
-use crate::follow::Profile;
+use crate::supervision::Profile;
 
 /// The value of a row, which is stored as JSON.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

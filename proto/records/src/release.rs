@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::follow::TEXT_BYTES_MAX;
+use crate::supervision::TEXT_BYTES_MAX;
 
 /// The metadata key under which an instance has the [generation](ReleaseId::generation) that it was tried in.
 pub const GENERATION_KEY: &str = "flux-generation";
@@ -64,4 +64,4 @@ pub const ON_AUTOMATIC_PORT: &str = "run";
 pub const ON_FIXED_PORT: &str = "run-on-fixed-port";
 
 /// The metadata key under which an instance has the id of the supervisor that follows deploys for it.
-pub const FOLLOWER_KEY: &str = "flux-follower";
+pub const SUPERVISOR_ID_KEY: &str = "flux-follower";

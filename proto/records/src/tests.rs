@@ -1,7 +1,7 @@
 //! Pins the stored form of the rows.
 
 use crate::certificates::{Challenge, Holder, Order, Status, Summary};
-use crate::follow::CopyState;
+use crate::supervision::CopyState;
 use crate::{Pause, Table};
 
 #[test]

@@ -5977,7 +5977,7 @@ pub struct ListDeploysResponse {
 pub struct ServiceDeploys {
     #[prost(string, tag = "1")]
     pub service: ::prost::alloc::string::String,
-    /// The version that followers run.
+    /// The version that supervisors run.
     #[prost(string, tag = "2")]
     pub current_version: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
@@ -6145,12 +6145,12 @@ pub struct DeployStage {
     #[prost(uint64, tag = "7")]
     pub new_failures: u64,
 }
-/// A follower, or the instances that other tools have started at one address.
+/// A supervisor, or the instances that other tools have started at one address.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DeployHost {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
-    /// Whether it is a follower.
+    /// Whether it is a supervisor.
     #[prost(bool, tag = "2")]
     pub follows: bool,
     #[prost(enumeration = "deploy_host::State", tag = "3")]
@@ -6221,7 +6221,7 @@ pub mod deploy_host {
         }
     }
 }
-/// The complete state of a follower. Each of its instances must have its id in the metadata, under `flux-follower`.
+/// The complete state of a supervisor. Each of its instances must have its id in the metadata, under `flux-follower`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FollowRequest {
     #[prost(string, tag = "1")]
@@ -6238,7 +6238,7 @@ pub struct FollowRequest {
     /// The `revision` of the last response. The call is held only while that is current.
     #[prost(uint64, tag = "5")]
     pub known_revision: u64,
-    /// The `revision` and `deploy_id` of the response that the follower has acted on.
+    /// The `revision` and `deploy_id` of the response that the supervisor has acted on.
     #[prost(uint64, tag = "6")]
     pub revision: u64,
     #[prost(uint64, tag = "7")]
@@ -6246,10 +6246,10 @@ pub struct FollowRequest {
     /// At most 8.
     #[prost(message, repeated, tag = "8")]
     pub copies: ::prost::alloc::vec::Vec<FollowerCopy>,
-    /// Whether the follower is stopping. Deploys then do not wait for it.
+    /// Whether the supervisor is stopping. Deploys then do not wait for it.
     #[prost(bool, tag = "9")]
     pub leaving: bool,
-    /// Set by a follower that obeys `FollowResponse.orders`. The fields below need it.
+    /// Set by a supervisor that obeys `FollowResponse.orders`. The fields below need it.
     #[prost(message, optional, tag = "10")]
     pub profile: ::core::option::Option<FollowerProfile>,
     /// With `leaving`: nobody asked it to stop, so its placement stays.
@@ -6290,14 +6290,14 @@ pub struct FollowRequest {
     /// The results of its health checks. The first 128 are kept.
     #[prost(message, repeated, tag = "23")]
     pub health: ::prost::alloc::vec::Vec<FollowerHealth>,
-    /// How long a copy must be silent before the follower replaces it, or 0 if it replaces none.
+    /// How long a copy must be silent before the supervisor replaces it, or 0 if it replaces none.
     #[prost(uint32, tag = "24")]
     pub hang_ms: u32,
     /// How many hung copies it has replaced in the last 24 hours.
     #[prost(uint32, tag = "25")]
     pub hung_copies: u32,
 }
-/// The result of a follower's health checks of one running copy.
+/// The result of a supervisor's health checks of one running copy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowerHealth {
     /// The id of the copy's instance.
@@ -6320,7 +6320,7 @@ pub struct SetupDigests {
     #[prost(uint32, tag = "3")]
     pub variables: u32,
 }
-/// How a follower runs its service.
+/// How a supervisor runs its service.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowerProfile {
     /// The version that it runs while none is recorded, or empty.
@@ -6408,7 +6408,7 @@ pub mod follower_task_report {
         }
     }
 }
-/// One copy of a follower's program.
+/// One copy of a supervisor's program.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowerCopy {
     #[prost(string, tag = "1")]
@@ -6498,7 +6498,7 @@ pub struct FollowResponse {
     #[prost(message, optional, tag = "6")]
     pub orders: ::core::option::Option<FollowerOrders>,
 }
-/// What a follower must do besides running the versions.
+/// What a supervisor must do besides running the versions.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowerOrders {
     #[prost(message, optional, tag = "1")]
@@ -6537,17 +6537,17 @@ pub struct FollowerOrders {
     /// Whether the service has no other balancer.
     #[prost(bool, tag = "13")]
     pub all_balancers_lost: bool,
-    /// The release that goes with the recorded version. A follower whose copies are of an earlier one replaces them.
+    /// The release that goes with the recorded version. A supervisor whose copies are of an earlier one replaces them.
     #[prost(message, optional, tag = "14")]
     pub recorded: ::core::option::Option<FollowerRelease>,
     /// The release of the running deploy. Its generation is 0 unless the deploy keeps the version.
     #[prost(message, optional, tag = "15")]
     pub next: ::core::option::Option<FollowerRelease>,
-    /// The candidate is `next`, with the version that the follower already runs. Its instances have the generation in their
+    /// The candidate is `next`, with the version that the supervisor already runs. Its instances have the generation in their
     /// metadata, under `flux-generation`.
     #[prost(bool, tag = "16")]
     pub renews: bool,
-    /// Whether the balancers hold the service's requests for the deploy or for a follower.
+    /// Whether the balancers hold the service's requests for the deploy or for a supervisor.
     #[prost(bool, tag = "17")]
     pub is_paused: bool,
     /// No other host has checked the candidate. A failed check counts, even if the old copy's responses have been lost.
@@ -6573,14 +6573,14 @@ pub struct FollowerRelease {
     #[prost(string, tag = "2")]
     pub image: ::prost::alloc::string::String,
 }
-/// Work that a follower does once.
+/// Work that a supervisor does once.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FollowerTask {
     #[prost(uint64, tag = "1")]
     pub id: u64,
     #[prost(enumeration = "follower_task::Kind", tag = "2")]
     pub kind: i32,
-    /// The version to do it in. It is empty for the version that the follower would start by itself.
+    /// The version to do it in. It is empty for the version that the supervisor would start by itself.
     #[prost(string, tag = "3")]
     pub version: ::prost::alloc::string::String,
 }
@@ -6610,7 +6610,7 @@ pub mod follower_task {
         Refresh = 4,
         /// The same, and do BEFORE_DEPLOY in a new image first.
         RefreshFirst = 5,
-        /// Pull the image, to learn whether its tag has moved. Only for a follower with `can_renew`.
+        /// Pull the image, to learn whether its tag has moved. Only for a supervisor with `can_renew`.
         Load = 6,
     }
     impl Kind {

@@ -8,7 +8,7 @@ mod slot;
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use flux_records::{FOLLOWER_KEY, GENERATION_KEY};
+use flux_records::{GENERATION_KEY, SUPERVISOR_ID_KEY};
 
 use self::slot::{Order, OrderRow, Setting, Slot};
 use crate::{
@@ -105,7 +105,7 @@ impl Catalog {
         let own = Order::of_copy(spec);
         let is_recorded = || {
             !self.is_retiring(spec) && !self.is_aside(spec) && {
-                spec.metadata.get(FOLLOWER_KEY).is_none()
+                spec.metadata.get(SUPERVISOR_ID_KEY).is_none()
                     || self.versions(&spec.service).current == spec.version
             }
         };
@@ -140,7 +140,7 @@ impl Catalog {
         let versions = self.versions(&spec.service);
         let generation = spec.metadata.get(GENERATION_KEY).and_then(|text| text.parse().ok());
         // The slots of a supervisor that does not follow deploys never hold another version.
-        (spec.metadata.get(FOLLOWER_KEY).is_some() && versions.sets_aside(&spec.version))
+        (spec.metadata.get(SUPERVISOR_ID_KEY).is_some() && versions.sets_aside(&spec.version))
             || (versions.orders.is_renewing && generation > Some(versions.orders.recorded.generation))
     }
 

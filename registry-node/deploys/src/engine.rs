@@ -4,14 +4,13 @@
 //! pass the same phases, and `sides` tells their old copies from their new ones.
 //!
 //! `record` defines the row of a deploy, and `transitions` the changes to the rows. `leader` chooses the transitions from
-//! what `hosts` sees of the instances and `followers`, and from what `judge` concludes about the balancers' counts. `running`
+//! what `hosts` sees of the instances and `supervisors`, and from what `judge` concludes about the balancers' counts. `running`
 //! has those of a running deploy, and `upkeep` the others. `assignment` turns the rows into the orders for one supervisor.
 //! `lost` has the rules for lost balancers and expired instances, and `health` those for the supervisors' health checks.
 //! `migrate` reads the rows that earlier releases have stored.
 
 mod assignment;
 mod fleet;
-mod followers;
 mod health;
 mod hosts;
 mod judge;
@@ -23,6 +22,7 @@ mod queue;
 mod record;
 mod running;
 mod sides;
+mod supervisors;
 #[cfg(test)]
 mod tests;
 mod transitions;
@@ -30,17 +30,17 @@ mod upkeep;
 
 pub use flux_records::{
     Placement,
-    follow::{Assignment, CopyReport, CopyState},
+    supervision::{Assignment, CopyReport, CopyState},
 };
 
 pub use self::{
-    followers::{FOLLOWER_KEY, FollowerReport, VANISHED_AFTER},
     leader::{Engine, FEATURE, Heard, Transition},
     record::{
         Deploy, DeployKind, DeployPlan, Ending, Findings, HISTORY_MAX, HostState, HostStatus,
         RESTART_HOLD_MS, Stage, check_version, clip,
     },
     running::{Output, Progress},
+    supervisors::{SUPERVISOR_ID_KEY, SupervisorReport, VANISHED_AFTER},
     transitions::{Request, RunningCommand, ServiceDeploys, for_backup},
 };
 pub use registry_catalog::deploys::{DeployOutcome, Phase, Routing, ServiceOrders, Versions};

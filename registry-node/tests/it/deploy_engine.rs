@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use flux::{
-    Client, CopyReport, CopyState, DeployOptions, DeployOutcome, DeployPhase, FOLLOWER_KEY, Instance,
+    Client, CopyReport, CopyState, DeployOptions, DeployOutcome, DeployPhase, Instance, SUPERVISOR_ID_KEY,
     Transport,
 };
-use flux_records::follow::{Profile, Report, TaskReport, TaskState};
+use flux_records::supervision::{Profile, SupervisorState, TaskReport, TaskState};
 use testkit::http;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
@@ -26,9 +26,9 @@ fn instance(host: &str, version: &str) -> Instance {
 fn follow(client: &Client, name: &'static str) -> AbortOnDropHandle<()> {
     let client = client.clone();
     AbortOnDropHandle::new(tokio::spawn(async move {
-        let (mut follower, mut running) = (client.supervise("web", name, Default::default()), Vec::new());
+        let (mut supervision, mut running) = (client.supervise("web", name, Default::default()), Vec::new());
         loop {
-            let assignment = follower.next().await;
+            let assignment = supervision.next().await;
             let version = if assignment.version.is_empty() { "v1" } else { &assignment.version };
             let mut copies = Vec::new();
             for version in [Some(version), assignment.candidate.as_deref()].into_iter().flatten() {
@@ -37,7 +37,7 @@ fn follow(client: &Client, name: &'static str) -> AbortOnDropHandle<()> {
                     continue;
                 }
                 if running.iter().all(|(it, _)| it != version) {
-                    let copy = instance(name, version).meta(FOLLOWER_KEY, follower.id());
+                    let copy = instance(name, version).meta(SUPERVISOR_ID_KEY, supervision.id());
                     running.push((version.to_owned(), client.register(copy).await.expect("valid")));
                 }
                 copies.push(CopyReport::new(version, CopyState::Ready));
@@ -49,7 +49,7 @@ fn follow(client: &Client, name: &'static str) -> AbortOnDropHandle<()> {
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
             }
-            follower.report(&assignment, copies);
+            supervision.report(&assignment, copies);
         }
     }))
 }
@@ -220,10 +220,10 @@ async fn copy_with_the_most_metadata_keys_still_gets_a_slot() {
 fn supervise(client: &Client) -> AbortOnDropHandle<()> {
     let profile =
         Profile { version: "v1".to_owned(), copies: 2, installed: true, worker: true, ..Profile::default() };
-    let mut follower = client.supervise("jobs", "a", profile);
+    let mut supervision = client.supervise("jobs", "a", profile);
     AbortOnDropHandle::new(tokio::spawn(async move {
         loop {
-            let assignment = follower.next().await;
+            let assignment = supervision.next().await;
             let orders = assignment.orders.clone().expect("the leader sends orders");
             let ready = |generation| {
                 let mut copy = CopyReport::new("v1", CopyState::Ready);
@@ -231,7 +231,7 @@ fn supervise(client: &Client) -> AbortOnDropHandle<()> {
                 vec![copy; 2]
             };
             let renewed = orders.next.filter(|_| orders.renews).map(|next| ready(next.generation));
-            let mut report = Report {
+            let mut report = SupervisorState {
                 copies: [ready(orders.recorded.generation), renewed.unwrap_or_default()].concat(),
                 task: orders.task.map(|it| TaskReport {
                     id: it.id,
@@ -239,13 +239,13 @@ fn supervise(client: &Client) -> AbortOnDropHandle<()> {
                     detail: String::new(),
                 }),
                 notes: Vec::from_iter((assignment.deploy_id != 0).then(|| "seen".to_owned())),
-                ..Report::default()
+                ..SupervisorState::default()
             };
             if let Some(version) = &assignment.candidate {
                 report.copies.push(CopyReport::new(version, CopyState::Failed).detail("exited with 1"));
                 report.output = (1..=30).map(|number| format!("line {number}\n")).collect();
             }
-            follower.report_state(&assignment, report);
+            supervision.report_state(&assignment, report);
         }
     }))
 }

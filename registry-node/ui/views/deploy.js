@@ -117,7 +117,7 @@ function phases(deploy) {
 
 /** @param {Deploy} deploy */
 function hosts(deploy) {
-  // Several followers may share a name.
+  // Several supervisors may share a name.
   const rows = (deploy.hosts ?? []).map((host, index) => ({ ...host, index }));
   return card("Hosts", null, rows.length === 0 ? empty("No host is known.") : table(rows, ({ index }) => String(index), [
     { title: "Host", kind: "id", cell: ({ name, follows }) => [text(name), !follows && note("started by another tool")] },

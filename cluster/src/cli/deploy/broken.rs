@@ -4,7 +4,7 @@
 use std::{fs::File, process::Stdio, time::Duration};
 
 use anyhow::{Context as _, Result, ensure};
-use flux::{Client, FOLLOWER_KEY};
+use flux::{Client, SUPERVISOR_ID_KEY};
 use flux_input::command;
 use hyper::Uri;
 use nix::{
@@ -46,7 +46,7 @@ pub(super) async fn ship(cluster: &Cluster, registry: &Client, service: &str) ->
                 .await?
                 .value
                 .iter()
-                .any(|it| it.metadata.contains_key(FOLLOWER_KEY))
+                .any(|it| it.metadata.contains_key(SUPERVISOR_ID_KEY))
             {
                 ensure!(host.try_wait()?.is_none(), "`registryctl run` has exited; see {}", log.display());
                 sleep(POLL_INTERVAL).await;

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flux_records::follow::Profile;
+use flux_records::supervision::Profile;
 use proto::registry::v1 as wire;
 use tokio::time::{Instant, sleep};
 
 use super::Client;
 use crate::{
-    Answer, Code, Deploy, DeployChange, DeployOptions, DeployPhase, Error, Follower, Placement,
-    ServiceDeploys,
+    Answer, Code, Deploy, DeployChange, DeployOptions, DeployPhase, Error, Placement, ServiceDeploys,
+    Supervision,
 };
 
 /// The interval at which a wait reads the deploy.
@@ -164,11 +164,11 @@ impl Client {
     ///
     /// If called outside a Tokio runtime.
     #[doc(hidden)]
-    pub fn supervise(&self, service: &str, host: &str, profile: Profile) -> Follower {
-        Follower::begin(Arc::clone(&self.dispatcher), service, host, profile)
+    pub fn supervise(&self, service: &str, host: &str, profile: Profile) -> Supervision {
+        Supervision::begin(Arc::clone(&self.dispatcher), service, host, profile)
     }
 
-    /// Like [`Client::supervise`], in the place of the follower `id`, which had a lower `generation`. The first has 0. It is
+    /// Like [`Client::supervise`], in the place of the supervisor `id`, which had a lower `generation`. The first has 0. It is
     /// not part of the stable API.
     #[doc(hidden)]
     pub fn supervise_as(
@@ -178,8 +178,8 @@ impl Client {
         profile: Profile,
         id: &str,
         generation: u32,
-    ) -> Follower {
-        Follower::resume(Arc::clone(&self.dispatcher), service, host, profile, id.to_owned(), generation)
+    ) -> Supervision {
+        Supervision::resume(Arc::clone(&self.dispatcher), service, host, profile, id.to_owned(), generation)
     }
 
     /// Keeps the lease of `record`, which has the `reg_rev` of an earlier registration. It is not part of the stable API.

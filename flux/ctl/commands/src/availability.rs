@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use flux_client::{Error, Placement};
 use flux_records::Digests;
-use flux_records::follow::{HANGS_PERIOD, RESTARTS_PERIOD};
+use flux_records::supervision::{HANGS_PERIOD, RESTARTS_PERIOD};
 use flux_session::Session;
 use proto::registry::v1::{ListUnservedRoutesRequest, UnservedRoutes};
 use tokio::time::{Instant, sleep};

@@ -24,7 +24,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use flux_client::{Instance, TTL_DEFAULT};
-use flux_records::follow::SAVE_TIME_MAX;
+use flux_records::supervision::SAVE_TIME_MAX;
 use flux_session::{CliError, Session};
 use tokio::time::sleep;
 

@@ -15,10 +15,10 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use flux_client::internal::lengthen;
-use flux_client::{Assignment, Follower};
+use flux_client::{Assignment, Supervision};
 use flux_input::command;
 use flux_plan::Plan;
-use flux_records::follow::Report;
+use flux_records::supervision::SupervisorState;
 use flux_runtime::systemd;
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
@@ -56,7 +56,7 @@ type Events = mpsc::UnboundedReceiver<(u64, Event)>;
 struct Supervisor<'a, 's> {
     /// Each copy and each piece of work gets a clone with its own id.
     context: Context<'a, 's>,
-    follower: Follower,
+    supervision: Supervision,
     /// With `--follow`, it has `{version}` in it.
     launch: Launch,
     plan: Plan,
@@ -113,21 +113,22 @@ pub(crate) async fn run(
     let (memory, flags) = (Memory::open(session, &launch), &launch.flags);
     let settings = flags.settings(&memory.stored.version, launch.is_installed());
     let (service, profile) = (&flags.instance.service, settings.profile.clone());
-    let (follower, (version, assignment)) = if let Some(it) = &inheritance {
-        let follower = session.client.supervise_as(service, name, profile, &it.follower, process.generation);
-        (follower, (String::new(), None))
+    let (supervision, (version, assignment)) = if let Some(it) = &inheritance {
+        let supervision =
+            session.client.supervise_as(service, name, profile, &it.supervisor_id, process.generation);
+        (supervision, (String::new(), None))
     } else {
-        let mut follower = session.client.supervise(service, name, profile);
-        let first = Box::pin(first_version(session, flags, &memory.stored, &mut follower, &mut readiness));
+        let mut supervision = session.client.supervise(service, name, profile);
+        let first = Box::pin(first_version(session, flags, &memory.stored, &mut supervision, &mut readiness));
         let first = stop.run_until_cancelled(first).await.transpose()?.unwrap_or_default();
-        (follower, first)
+        (supervision, first)
     };
     let ((sender, mut events), (remembered, changes)) =
         (mpsc::unbounded_channel(), watch::channel(memory.stored.clone()));
     let saved = inheritance.as_ref().map_or(&memory.stored.slots, |it| &it.slots);
     let mut supervisor = Box::new(Supervisor {
         context: Context { session, family, machine, host: name, id: 0, events: sender },
-        follower,
+        supervision,
         launch,
         plan: Plan::new(settings, &version),
         assignment: None,
@@ -171,7 +172,7 @@ impl Supervisor<'_, '_> {
     /// Returns when `run` must exit: with an exit code, unless it was asked to.
     async fn supervise(&mut self, events: &mut Events, requests: &mut mpsc::Receiver<Request>) -> Option<u8> {
         let (stop, mut extension) = (self.stop.clone(), pin!(systemd::keep_waiting()));
-        let mut calls = self.follower.calls();
+        let mut calls = self.supervision.calls();
         while !stop.is_cancelled() {
             let now = Instant::now();
             if self.act(now).is_break() {
@@ -191,7 +192,7 @@ impl Supervisor<'_, '_> {
                 biased;
                 () = stop.cancelled() => {}
                 Some((id, event)) = events.recv() => self.handle(id, event),
-                assignment = self.follower.next() => self.assign(assignment),
+                assignment = self.supervision.next() => self.assign(assignment),
                 Some(()) = self.tasks.next() => {}
                 prepared = handovers::prepared(&mut self.handover) => self.hand_over(prepared, !requests.is_empty()),
                 Some(request) = requests.recv(), if takes_requests => match request.kind {
@@ -214,9 +215,9 @@ impl Supervisor<'_, '_> {
     async fn stop_all(&mut self, events: &mut Events, failure: Option<u8>) -> u8 {
         if failure.is_some() {
             self.report();
-            self.follower.give_up();
+            self.supervision.give_up();
         } else {
-            self.follower.leave();
+            self.supervision.leave();
             self.cancel_reload();
         }
         self.handover = None;
@@ -226,11 +227,11 @@ impl Supervisor<'_, '_> {
             copy.order(Order::Release);
         }
         let is_unknown =
-            refusal(&self.follower).is_some() || !self.launch.flags.follow && self.assignment.is_none();
+            refusal(&self.supervision).is_some() || !self.launch.flags.follow && self.assignment.is_none();
         let wait =
             if is_unknown { Duration::ZERO } else { lengthen(&self.context.session.client, LEAVE_WAIT) };
         let ended = async { while self.tasks.next().await.is_some() {} };
-        let _ = tokio::join!(ended, timeout(wait, self.follower.left()));
+        let _ = tokio::join!(ended, timeout(wait, self.supervision.left()));
         if failure.is_none() {
             self.slots.iter().for_each(|slot| slot.close(self.plan.profile().installed));
         }
@@ -305,13 +306,13 @@ impl Supervisor<'_, '_> {
     fn report(&self) {
         let digests = self.plan.wanted().and_then(|id| self.releases.get(&id)?.release.as_ref()?.digests);
         let mut report =
-            Report { can_keep: self.launch.flags.is_replaceable(), digests, ..self.plan.report() };
+            SupervisorState { can_keep: self.launch.flags.is_replaceable(), digests, ..self.plan.report() };
         let capture = &self.context.family.capture;
         capture.set_public(self.launch.flags.capture);
         if !report.output.is_empty() && !capture.may_send() {
             capture::WITHHELD.clone_into(&mut report.output);
         }
-        self.follower.report_state(self.assignment.as_ref().unwrap_or(&Assignment::default()), report);
+        self.supervision.report_state(self.assignment.as_ref().unwrap_or(&Assignment::default()), report);
     }
 
     fn remember(&self) {
@@ -334,7 +335,7 @@ impl Supervisor<'_, '_> {
     }
 
     fn warn_about_refusal(&mut self) {
-        let refusal = refusal(&self.follower).filter(|_| self.launch.flags.follow);
+        let refusal = refusal(&self.supervision).filter(|_| self.launch.flags.follow);
         if let Some(error) = refusal.as_ref().filter(|_| !self.has_warned) {
             self.context.session.log(&format!("warning: cannot follow deploys, retrying: {error}"));
         }

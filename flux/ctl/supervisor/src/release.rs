@@ -185,10 +185,10 @@ impl Release {
         family: &Rc<Family>,
         saved: &inheritance::Release,
         own: &Run,
-        follower: &str,
+        supervisor_id: &str,
     ) -> Result<Release, CliError> {
         let (launch, version) = (Launch::restore(&saved.launch, own)?, saved.version.clone());
-        let launch = Rc::new(if launch.flags.follow { launch.at(&version, follower)? } else { launch });
+        let launch = Rc::new(if launch.flags.follow { launch.at(&version, supervisor_id)? } else { launch });
         let variables = Variables::stored(saved.variables.clone(), &saved.references);
         let image = match &saved.image {
             Some(image) => Some(Rc::new(Image::new(family, &launch, &version)?.restore(image)?)),

@@ -80,11 +80,11 @@ bugs! {
     LongLeaderLease = "long-leader-lease",
     /// Followers wait for the election timeout although the leader refuses connections.
     NoEarlyElection = "no-early-election",
-    /// Followers stop the old version of a deploy at the step to 100 %, before the new one is recorded.
+    /// Supervisors stop the old version of a deploy at the step to 100 %, before the new one is recorded.
     StopBeforeRecord = "stop-before-record",
-    /// A deploy ends without waiting for its followers to stop the losing version.
+    /// A deploy ends without waiting for its supervisors to stop the losing version.
     DeployEndsEarly = "deploy-ends-early",
-    /// Followers learn the recorded version only during a deploy, so one that returns or restarts later runs another.
+    /// Supervisors learn the recorded version only during a deploy, so one that returns or restarts later runs another.
     VersionOnlyInDeploy = "version-only-in-deploy",
     /// Supervisors are told to stop a replaced copy although a lost balancer still uses it.
     KeptCopyStopped = "kept-copy-stopped",

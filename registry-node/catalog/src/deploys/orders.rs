@@ -1,7 +1,7 @@
 //! What the leader has told a service's hosts, beyond the versions. It is replicated, so that the next leader goes on
 //! from there.
 
-use flux_records::{ReleaseId, follow::Task, json_only::is_default};
+use flux_records::{ReleaseId, json_only::is_default, supervision::Task};
 use serde::{Deserialize, Serialize};
 
 /// Part of a service's row.
@@ -13,16 +13,16 @@ pub struct ServiceOrders {
     /// The task that has not ended. It can outlast its deploy, and no other deploy starts meanwhile.
     #[serde(rename = "duty")]
     pub assigned: Option<AssignedTask>,
-    /// The only follower that runs the candidate so far, apart from those up to `turn`.
+    /// The only supervisor that runs the candidate so far, apart from those up to `turn`.
     pub first: Option<String>,
-    /// Whether the followers must stop the recorded version.
+    /// Whether the supervisors must stop the recorded version.
     pub stops_old: bool,
     /// Whether the balancers must hold the requests. Applying the row changes the table of pauses.
     pub paused: bool,
     /// Whether the latest deploy keeps the version, and has not ended.
     #[serde(rename = "restarting")]
     pub is_renewing: bool,
-    /// The last follower that this deploy has reached, if it takes the hosts in turn.
+    /// The last supervisor that this deploy has reached, if it takes the hosts in turn.
     pub turn: Option<Turn>,
     /// The version that the last deploy has kept running.
     pub standby: Option<Standby>,
@@ -63,15 +63,16 @@ pub enum StartStep {
 pub struct AssignedTask {
     /// The task.
     pub task: Task,
-    /// `None` if every follower has it.
-    pub follower: Option<String>,
-    /// The host of that follower, or empty.
+    /// `None` if every supervisor has it.
+    #[serde(rename = "follower")]
+    pub supervisor: Option<String>,
+    /// The host of that supervisor, or empty.
     pub host: String,
     /// 0 for the service's first start.
     pub deploy_id: u64,
 }
 
-/// A follower's place in a restart. Those with `--before-deploy` come first.
+/// A supervisor's place in a restart. Those with `--before-deploy` come first.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Turn {
     /// Whether it lacks `--before-deploy`.
@@ -79,7 +80,8 @@ pub struct Turn {
     /// Its host.
     pub host: String,
     /// Its id.
-    pub follower: String,
+    #[serde(rename = "follower")]
+    pub supervisor: String,
 }
 
 /// A replaced version that was kept running. It is remembered until its instances are gone.
@@ -87,7 +89,7 @@ pub struct Turn {
 pub struct Standby {
     /// The version.
     pub version: String,
-    /// How long it stays. A new leader starts that time again. `None` once the followers must stop it.
+    /// How long it stays. A new leader starts that time again. `None` once the supervisors must stop it.
     pub duration_ms: Option<u32>,
 }
 
@@ -97,12 +99,12 @@ impl ServiceOrders {
         self.standby.as_ref().filter(|it| it.duration_ms.is_some()).map(|it| it.version.as_str())
     }
 
-    /// Has the followers stop the version that is on standby.
+    /// Has the supervisors stop the version that is on standby.
     pub fn end_standby(&mut self) {
         self.standby.iter_mut().for_each(|standby| standby.duration_ms = None);
     }
 
-    /// Returns whether the running deploy decides on the pause. Otherwise the followers' requests do.
+    /// Returns whether the running deploy decides on the pause. Otherwise the supervisors' requests do.
     pub fn deploy_owns_pause(&self) -> bool {
         self.step >= StartStep::Pause
     }

@@ -66,7 +66,7 @@ pub struct Versions {
     pub latest: u64,
     /// Set until the latest deploy has ended, unless that keeps the version.
     pub running: Option<Routing>,
-    /// Whether followers run the new version beside the current one.
+    /// Whether supervisors run the new version beside the current one.
     pub has_candidate: bool,
     /// The losing versions of ended deploys that still have instances, each with that deploy's outcome.
     pub losers: Vec<(String, DeployOutcome)>,

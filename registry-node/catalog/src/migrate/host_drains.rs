@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use flux_records::{FOLLOWER_KEY, SUPERVISOR_KEY, drain::HostDrain};
+use flux_records::{SUPERVISOR_ID_KEY, SUPERVISOR_KEY, drain::HostDrain};
 
 use crate::{Catalog, Event, Provenance, Record, Spec, Status};
 
@@ -19,7 +19,7 @@ impl Catalog {
     pub(crate) fn repeats_drain(&self, spec: &Spec) -> bool {
         spec.status == Status::Maintenance
             && spec.maintenance_owner().is_none()
-            && [SUPERVISOR_KEY, FOLLOWER_KEY].iter().any(|key| spec.metadata.get(key).is_some())
+            && [SUPERVISOR_KEY, SUPERVISOR_ID_KEY].iter().any(|key| spec.metadata.get(key).is_some())
             && self.host_drains().any(|drain| holds(&drain, spec))
     }
 

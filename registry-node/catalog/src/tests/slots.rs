@@ -2,7 +2,7 @@
 
 use expect_test::expect_file;
 use flux_records::{
-    DEPLOYS_JSON, FOLLOWER_KEY, SUPERVISOR_KEY,
+    DEPLOYS_JSON, SUPERVISOR_ID_KEY, SUPERVISOR_KEY,
     slot::{CLAIM_KEY, SlotLabel},
 };
 
@@ -51,7 +51,7 @@ impl Site {
         let plain =
             Spec { url: format!("http://h/{name}").into(), version: name[..1].into(), ..spec("web", name) };
         let label = self.label.to_string();
-        let pairs = [(SUPERVISOR_KEY, "run"), (FOLLOWER_KEY, "f"), (CLAIM_KEY, label.as_str())];
+        let pairs = [(SUPERVISOR_KEY, "run"), (SUPERVISOR_ID_KEY, "f"), (CLAIM_KEY, label.as_str())];
         let copy = Spec { metadata: pairs.into_iter().collect(), ..plain.clone() };
         match verb {
             "start" => register(copy),

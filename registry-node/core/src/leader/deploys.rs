@@ -1,5 +1,5 @@
 //! The leader's side of deploys: proposes the transitions that its [`Engine`](registry_deploys::engine::Engine)
-//! chooses, applies users' requests, and holds the followers' calls.
+//! chooses, applies users' requests, and holds the supervisors' calls.
 
 use std::{ops::ControlFlow, sync::Arc, time::Duration};
 
@@ -9,7 +9,7 @@ use registry_catalog::{
     tables::{KEY_SEPARATOR, RowChange, RowWrite, Table},
 };
 use registry_deploys::{
-    engine::{Deploy, FollowerReport, Progress, Request, Transition},
+    engine::{Deploy, Progress, Request, SupervisorReport, Transition},
     traffic::Recent,
 };
 use serde_json::json;
@@ -118,7 +118,7 @@ impl Inner {
     }
 
     /// Stores the changed results of a supervisor's health checks. After a failure, its next report proposes them again.
-    async fn store_health(&self, term: u64, service: &ServiceName, report: &FollowerReport) {
+    async fn store_health(&self, term: u64, service: &ServiceName, report: &SupervisorReport) {
         for (command, why) in self.watchable.read(|catalog| report.health_updates(catalog, service, term)) {
             if self.consensus.propose_here(Proposal::new(command, registry_cause(&why).now())).await.is_ok()
                 && let Some(audit) = self.audit.get()
@@ -241,14 +241,14 @@ impl Inner {
         &self,
         term: u64,
         service: &ServiceName,
-        report: &FollowerReport,
+        report: &SupervisorReport,
         (known, holds): (u64, bool),
     ) -> Result<DeployResponse, Error> {
         let began = Instant::now();
         let heard = self.look(term, |term, catalog| {
             term.engine.hear((catalog, &term.tracker), service, report, began.into_std())
         })?;
-        let heard = heard.ok_or_else(|| Error::Overloaded { what: "followers of deploys".into() })?;
+        let heard = heard.ok_or_else(|| Error::Overloaded { what: "supervisors".into() })?;
         if let Some(write) = heard.placement {
             let why =
                 if report.leaving { "its supervisor was stopped" } else { "its supervisor has reported" };
@@ -261,7 +261,7 @@ impl Inner {
                 (catalog.versions_revision(service), catalog.table(Table::Deploys).revision())
             });
             if own != known {
-                // A deposed leader must not send a follower back to an earlier version.
+                // A deposed leader must not send a supervisor back to an earlier version.
                 self.confirm(term).await?;
                 break;
             }
@@ -279,7 +279,7 @@ impl Inner {
             }
             Some(assignment)
         })?;
-        // The call has taken so long that the follower is forgotten. It is sent again.
+        // The call has taken so long that the supervisor is forgotten. It is sent again.
         assignment.map(|it| DeployResponse::Assignment(Box::new(it))).ok_or(Error::NoLeader)
     }
 }

@@ -11,7 +11,7 @@ use registry_deploys::{
         ParticipantReport, ParticipantStatus, Receipt, Rotation, RotationList, Shortage, TableBarrier,
         TableVerdict, UnservedRoutes, Verdict,
     },
-    engine::{Assignment, Deploy, FollowerReport, Placement, Progress, Request, RunningCommand},
+    engine::{Assignment, Deploy, Placement, Progress, Request, RunningCommand, SupervisorReport},
     host_states::{ExpectedHost, HostReport},
     traffic::{TrafficFilter, TrafficList},
 };
@@ -126,12 +126,12 @@ pub enum LogCall {
 
 /// A call about the deploys of a service.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[expect(clippy::large_enum_variant, reason = "most calls are those of followers")]
+#[expect(clippy::large_enum_variant, reason = "most calls are those of supervisors")]
 pub enum DeployCall {
     /// Returns [`DeployResponse::Applied`] or [`DeployResponse::Refused`].
     Request { service: ServiceName, request: Request, cause: Cause },
     /// Returns [`DeployResponse::Assignment`]. With `holds`, the leader waits a while if its revision is `known`.
-    Follow { service: ServiceName, report: FollowerReport, known: u64, holds: bool },
+    Follow { service: ServiceName, report: SupervisorReport, known: u64, holds: bool },
     /// Returns [`DeployResponse::Progress`], with one entry for each service.
     Progress(Vec<ServiceName>),
     /// Returns [`DeployResponse::Placements`], from after the key `after`.

@@ -5,20 +5,20 @@ use std::time::Instant;
 use failpoints::Bug;
 use flux_records::{
     check_version,
-    follow::{Assignment, CopyState, Orders},
+    supervision::{Assignment, CopyState, Orders},
 };
 use registry_catalog::deploys::{DeployOutcome, Phase};
 
-use super::{fleet::Fleet, followers::Follower, record::DeployKind, transitions::ServiceDeploys};
+use super::{fleet::Fleet, record::DeployKind, supervisors::Supervisor, transitions::ServiceDeploys};
 use crate::barriers::State;
 
-/// Returns the assignment of `follower`.
-pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Assignment {
-    let (versions, id) = (fleet.catalog.versions(fleet.service), &follower.report.id);
-    let (orders, follows) = (&versions.orders, !follower.report.profile.fixed);
+/// Returns the assignment of `supervisor`.
+pub(super) fn assign(fleet: Fleet<'_>, supervisor: &Supervisor, now: Instant) -> Assignment {
+    let (versions, id) = (fleet.catalog.versions(fleet.service), &supervisor.report.id);
+    let (orders, follows) = (&versions.orders, !supervisor.report.profile.fixed);
     let mut assignment = Assignment::default();
     assignment.revision = fleet.catalog.versions_revision(fleet.service);
-    // Another tool's instances may have a version that followers cannot put into a command.
+    // Another tool's instances may have a version that supervisors cannot put into a command.
     let is_label = |version: &&str| follows && check_version(version).is_ok();
     assignment.version = Some(&*versions.current).filter(is_label).unwrap_or_default().to_owned();
     if versions.running.is_none() && failpoints::is(Bug::VersionOnlyInDeploy) {
@@ -28,17 +28,17 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
     let rows = ServiceDeploys::read(fleet.catalog, fleet.service, usize::from(is_running));
     let assigned = rows.offered_task();
     // The command of a first start is no part of a renewal that waits for it.
-    let has_first_start = assigned.is_some_and(|it| it.deploy_id == 0 && it.follower.as_ref() == Some(id));
+    let has_first_start = assigned.is_some_and(|it| it.deploy_id == 0 && it.supervisor.as_ref() == Some(id));
     let deploy = rows.running().filter(|it| {
-        fleet.takes_part(&versions, it, follower) && (it.kind == DeployKind::Version || !has_first_start)
+        fleet.takes_part(&versions, it, supervisor) && (it.kind == DeployKind::Version || !has_first_start)
     });
     // A host that has missed a deploy with `--stop-first` catches up before it takes part in the next.
     let trial = versions.running.as_ref().map(|running| running.new.as_str());
     let catches_up =
-        follows && !orders.stops_old && has_missed_stop(fleet, follower, &versions.current, trial);
+        follows && !orders.stops_old && has_missed_stop(fleet, supervisor, &versions.current, trial);
     let deploy = deploy.filter(|deploy| !catches_up || deploy.outcome == Some(DeployOutcome::Promoted));
     let is_reached =
-        orders.first.as_ref().is_none_or(|first| first == id) || Some(follower.turn()) <= orders.turn;
+        orders.first.as_ref().is_none_or(|first| first == id) || Some(supervisor.turn()) <= orders.turn;
     let has_candidate = versions.has_candidate && is_reached && !catches_up;
     assignment.deploy_id = deploy.map_or(0, |it| it.id);
     if let Some(running) = versions.running.as_ref().filter(|_| follows) {
@@ -48,14 +48,15 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
             assignment.candidate = Some(running.new.clone());
         }
     }
-    let assigned = assigned.filter(|it| it.follower.as_ref().map_or(deploy.is_some(), |holder| holder == id));
+    let assigned =
+        assigned.filter(|it| it.supervisor.as_ref().map_or(deploy.is_some(), |holder| holder == id));
     let assigned = assigned.filter(|assigned| !catches_up || assigned.deploy_id == 0);
     let is_held = || orders.paused && fleet.awaited_pause(now).is_none();
     let mut own = Orders {
         task: assigned.map(|assigned| assigned.task.clone()),
-        delays_start: fleet.unprepared(&versions, follower).is_some(),
+        delays_start: fleet.unprepared(&versions, supervisor).is_some(),
         stops_old: catches_up || (orders.stops_old && deploy.is_some()),
-        may_stop: follower.report.state.wants_pause
+        may_stop: supervisor.report.state.wants_pause
             && (orders.has_gap || !fleet.has_gap())
             && (!fleet.needs_pause() || is_held()),
         standby: orders.standby().filter(is_label).map(str::to_owned),
@@ -65,7 +66,7 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
         aborted_task: orders.aborted_task,
         ..Orders::default()
     };
-    if !follower.report.profile.worker {
+    if !supervisor.report.profile.worker {
         own.lost = fleet.tracker.lost_balancers(fleet.service, &[State::Lost]);
     }
     if let Some(task) = own.task.as_mut().filter(|task| !is_label(&task.version.as_str())) {
@@ -88,14 +89,16 @@ pub(super) fn assign(fleet: Fleet<'_>, follower: &Follower, now: Instant) -> Ass
     assignment
 }
 
-/// Returns whether `follower` was away during the `deploy --stop-first` of `version`, and still runs another that is not
+/// Returns whether `supervisor` was away during the `deploy --stop-first` of `version`, and still runs another that is not
 /// on `trial`. One with that flag stops it without an order.
-fn has_missed_stop(fleet: Fleet<'_>, follower: &Follower, version: &str, trial: Option<&str>) -> bool {
-    let copies = &follower.report.copies;
+fn has_missed_stop(fleet: Fleet<'_>, supervisor: &Supervisor, version: &str, trial: Option<&str>) -> bool {
+    let copies = &supervisor.report.copies;
     let runs_other = copies.iter().any(|copy| {
         copy.version != version && Some(copy.version.as_str()) != trial && copy.state != CopyState::Failed
     });
-    if !runs_other || follower.copy(version, CopyState::Ready).is_some() || follower.report.profile.stop_first
+    if !runs_other
+        || supervisor.copy(version, CopyState::Ready).is_some()
+        || supervisor.report.profile.stop_first
     {
         return false;
     }

@@ -5,14 +5,14 @@ use std::{
     time::{Duration, Instant},
 };
 
-use flux_records::follow::{CopyState, Profile, Task, TaskKind, TaskReport};
+use flux_records::supervision::{CopyState, Profile, Task, TaskKind, TaskReport};
 use registry_catalog::{
     Catalog, Record, ServiceName, Status,
     deploys::{AssignedTask, Versions},
     tables::Table,
 };
 
-use super::followers::{FOLLOWER_KEY, Follower, Followers, VANISHED_AFTER};
+use super::supervisors::{SUPERVISOR_ID_KEY, Supervisor, Supervisors, VANISHED_AFTER};
 use crate::barriers::{Need, Readiness, TableBarrier, Tracker};
 
 #[derive(Clone, Copy)]
@@ -20,19 +20,19 @@ pub(super) struct Fleet<'a> {
     pub catalog: &'a Catalog,
     pub tracker: &'a Tracker,
     pub service: &'a ServiceName,
-    pub followers: &'a Followers,
+    pub supervisors: &'a Supervisors,
     /// The engine's clock.
     pub now: Duration,
 }
 
 impl<'a> Fleet<'a> {
     /// Iterates over the supervisors that report.
-    pub fn present(self) -> impl Iterator<Item = &'a Follower> {
-        self.followers.values().filter(move |it| it.report.seq > 0 && !it.is_absent(self.now))
+    pub fn present(self) -> impl Iterator<Item = &'a Supervisor> {
+        self.supervisors.values().filter(move |it| it.report.seq > 0 && !it.is_absent(self.now))
     }
 
     /// Iterates over those of them that change their version.
-    pub fn following(self) -> impl Iterator<Item = &'a Follower> {
+    pub fn following(self) -> impl Iterator<Item = &'a Supervisor> {
         self.present().filter(|it| !it.report.profile.fixed)
     }
 
@@ -48,7 +48,7 @@ impl<'a> Fleet<'a> {
         self.following().next().is_some() || self.catalog.placements(self.service).next().is_some()
     }
 
-    /// Returns the profiles of the followers, and of those that are missing.
+    /// Returns the profiles of the supervisors, and of those that are missing.
     pub fn profiles(self) -> Vec<Profile> {
         let present = self.following().map(|it| it.report.profile.clone());
         present.chain(self.missing().into_iter().map(|it| it.1).filter(|it| !it.fixed)).collect()
@@ -56,21 +56,21 @@ impl<'a> Fleet<'a> {
 
     /// Returns a host that has neither reported since `time` nor vanished.
     pub fn unheard_since(self, time: Duration) -> Option<&'a str> {
-        let mut known = self.followers.values().filter(|it| !it.is_absent(self.now));
-        if let Some(follower) = known.find(|it| it.report.seq == 0 || it.heard < time) {
-            return Some(&follower.report.host);
+        let mut known = self.supervisors.values().filter(|it| !it.is_absent(self.now));
+        if let Some(supervisor) = known.find(|it| it.report.seq == 0 || it.heard < time) {
+            return Some(&supervisor.report.host);
         }
         // A new leader gives the others as long as it takes to vanish.
         let missing = if self.now < VANISHED_AFTER { self.missing() } else { Vec::new() };
         missing
             .into_iter()
             .map(|it| it.0)
-            .find(|host| self.followers.values().all(|it| it.report.host != *host))
+            .find(|host| self.supervisors.values().all(|it| it.report.host != *host))
     }
 
-    /// Returns whether the follower `id` has stopped or vanished.
+    /// Returns whether the supervisor `id` has stopped or vanished.
     pub fn is_gone(self, id: &str) -> bool {
-        self.followers.get(id).map_or(self.now >= VANISHED_AFTER, |it| it.is_absent(self.now))
+        self.supervisors.get(id).map_or(self.now >= VANISHED_AFTER, |it| it.is_absent(self.now))
     }
 
     /// Returns the version that the hosts run, or try to run, by themselves.
@@ -78,7 +78,7 @@ impl<'a> Fleet<'a> {
         let copies = || self.following().flat_map(|it| &it.report.copies);
         let ready = copies().filter(|it| it.state == CopyState::Ready).map(|it| it.version.clone());
         let instances = self.catalog.members(self.service);
-        let followed = instances.filter(|it| it.spec.metadata.get(FOLLOWER_KEY).is_some());
+        let followed = instances.filter(|it| it.spec.metadata.get(SUPERVISOR_ID_KEY).is_some());
         ready
             .chain(self.profiles().into_iter().map(|it| it.version))
             .chain(copies().map(|it| it.version.clone()))
@@ -97,12 +97,12 @@ impl<'a> Fleet<'a> {
         up.any(|it| !matches!(self.tracker.readiness(it), Readiness::Unhealthy(_)))
     }
 
-    /// Returns the version for which `--before-deploy` must run before `follower` may start.
-    pub fn unprepared(self, versions: &Versions, follower: &Follower) -> Option<String> {
-        if !follower.awaits_first_start() {
+    /// Returns the version for which `--before-deploy` must run before `supervisor` may start.
+    pub fn unprepared(self, versions: &Versions, supervisor: &Supervisor) -> Option<String> {
+        if !supervisor.awaits_first_start() {
             return None;
         }
-        let profile = &follower.report.profile;
+        let profile = &supervisor.report.profile;
         let is_own = profile.fixed || versions.current.is_empty();
         let version = if is_own { &profile.version } else { &versions.current };
         let is_running = self.catalog.members(self.service).any(|it| it.spec.version == *version)
@@ -112,45 +112,45 @@ impl<'a> Fleet<'a> {
             .then(|| version.clone())
     }
 
-    /// Creates a task for `follower`, or for all followers.
+    /// Creates a task for `supervisor`, or for all supervisors.
     pub fn assign_task(
         self,
         kind: TaskKind,
         version: &str,
-        follower: Option<&Follower>,
+        supervisor: Option<&Supervisor>,
         deploy_id: u64,
     ) -> AssignedTask {
         let id = self.catalog.table(Table::Deploys).revision() + 1;
         AssignedTask {
             task: Task { id, kind, version: version.to_owned() },
-            follower: follower.map(|it| it.report.id.clone()),
-            host: follower.map(|it| it.report.host.clone()).unwrap_or_default(),
+            supervisor: supervisor.map(|it| it.report.id.clone()),
+            host: supervisor.map(|it| it.report.host.clone()).unwrap_or_default(),
             deploy_id,
         }
     }
 
     /// Returns what the holder of `assigned` has reported about it.
     pub fn progress(self, assigned: &AssignedTask) -> Option<&'a TaskReport> {
-        self.followers.get(assigned.follower.as_ref()?)?.task(assigned.task.id)
+        self.supervisors.get(assigned.supervisor.as_ref()?)?.task(assigned.task.id)
     }
 
     /// Returns whether the holder of `assigned` will not report its end.
     pub fn is_abandoned(self, assigned: &AssignedTask) -> bool {
-        assigned.follower.as_ref().is_none_or(|id| self.is_gone(id))
+        assigned.supervisor.as_ref().is_none_or(|id| self.is_gone(id))
     }
 
     /// Returns whether the requests must be held. A pause begins if supervisors are about to stop their copies, and some
     /// requests would then have no instance. It lasts until a copy serves, or until no host is about to supply one.
     pub fn needs_pause(self) -> bool {
         let stopping = self.present().filter(|it| it.report.state.wants_pause && !it.report.profile.worker);
-        let stopping: Vec<&Follower> = stopping.collect();
+        let stopping: Vec<&Supervisor> = stopping.collect();
         let is_paused = self.catalog.versions(self.service).orders.paused;
         if stopping.is_empty() {
             // A host that has lost the registry between two copies cannot register the new one. A new leader may have
             // returned to earlier records, which the hosts have yet to correct.
             let owes_copy =
-                |follower: &Follower| follower.report.state.wants_pause && self.may_supply(follower);
-            let expects_copy = self.now < VANISHED_AFTER || self.followers.values().any(owes_copy);
+                |supervisor: &Supervisor| supervisor.report.state.wants_pause && self.may_supply(supervisor);
+            let expects_copy = self.now < VANISHED_AFTER || self.supervisors.values().any(owes_copy);
             let lacks_copy = || {
                 let shortages = self.tracker.shortages_without(self.catalog, self.service, |_| false);
                 shortages.iter().any(|it| it.need == Need::Service)
@@ -176,12 +176,13 @@ impl<'a> Fleet<'a> {
         servers.any(|host| all_stop_first || host.report.state.wants_pause)
     }
 
-    /// Returns whether held requests may still get a copy from `follower`, or from a successor that is starting one.
-    pub fn may_supply(self, follower: &Follower) -> bool {
-        let has_taken_over = |other: &Follower| {
-            other.succeeds(follower) && other.report.copies.iter().any(|copy| copy.state == CopyState::Ready)
+    /// Returns whether held requests may still get a copy from `supervisor`, or from a successor that is starting one.
+    pub fn may_supply(self, supervisor: &Supervisor) -> bool {
+        let has_taken_over = |other: &Supervisor| {
+            other.succeeds(supervisor)
+                && other.report.copies.iter().any(|copy| copy.state == CopyState::Ready)
         };
-        follower.may_return(self.now) && !self.present().any(has_taken_over)
+        supervisor.may_return(self.now) && !self.present().any(has_taken_over)
     }
 
     /// Returns what to wait for, until the balancers hold the service's requests. The drains of the copies wait for

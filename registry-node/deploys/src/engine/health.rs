@@ -7,13 +7,13 @@ use std::{
 };
 
 use failpoints::Bug;
-use flux_records::follow::Orders;
+use flux_records::supervision::Orders;
 use registry_catalog::{Catalog, Command, InstanceId, Record, ServiceName, Status};
 
-use super::followers::FollowerReport;
+use super::supervisors::SupervisorReport;
 use crate::traffic::{Activity, TrafficLog};
 
-impl FollowerReport {
+impl SupervisorReport {
     /// Returns the commands that bring the records up to date, each with its reason.
     pub fn health_updates(
         &self,

@@ -1,15 +1,15 @@
-//! The hosts of a deploy at one moment: their instances, as the balancers see them, and their followers' reports.
+//! The hosts of a deploy at one moment: their instances, as the balancers see them, and their supervisors' reports.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use flux_records::follow::CopyReport;
+use flux_records::supervision::CopyReport;
 use registry_catalog::{Catalog, Record, ServiceName, Status, deploys::Versions};
 
 use super::{
     fleet::Fleet,
-    followers::{CopyState, FOLLOWER_KEY, Follower, Followers},
     record::{Deploy, DeployKind, HostState, HostStatus, clip},
     sides::Side,
+    supervisors::{CopyState, SUPERVISOR_ID_KEY, Supervisor, Supervisors},
 };
 use crate::barriers::Readiness;
 
@@ -20,15 +20,15 @@ const REPORTED_MAX: u32 = 256;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum HostKey {
     /// A `run --follow`, by its id.
-    Follower(String),
+    Supervisor(String),
     /// The instances that other tools have started at one address.
     Address(String),
 }
 
 impl HostKey {
     pub fn of(record: &Record) -> HostKey {
-        match record.spec.metadata.get(FOLLOWER_KEY) {
-            Some(id) => HostKey::Follower(id.to_owned()),
+        match record.spec.metadata.get(SUPERVISOR_ID_KEY) {
+            Some(id) => HostKey::Supervisor(id.to_owned()),
             None => HostKey::Address(record.spec.address().to_owned()),
         }
     }
@@ -37,10 +37,10 @@ impl HostKey {
 #[derive(Debug, Default)]
 pub(super) struct HostView<'a> {
     pub name: &'a str,
-    pub follower: Option<&'a Follower>,
-    /// Whether the leader has stopped hearing from its follower.
+    pub supervisor: Option<&'a Supervisor>,
+    /// Whether the leader has stopped hearing from its supervisor.
     pub has_vanished: bool,
-    /// Whether its follower has yet to act on the current assignment.
+    /// Whether its supervisor has yet to act on the current assignment.
     pub is_behind: bool,
     /// The version that may keep running after the deploy.
     standby: Option<&'a str>,
@@ -53,46 +53,50 @@ pub(super) struct HostView<'a> {
 
 pub(super) type Hosts<'a> = BTreeMap<HostKey, HostView<'a>>;
 
-/// Adds the followers that are known only from their instances.
-pub(super) fn expect_followers(
+/// Adds the supervisors that are known only from their instances.
+pub(super) fn expect_supervisors(
     catalog: &Catalog,
     service: &ServiceName,
-    followers: &mut Followers,
+    supervisors: &mut Supervisors,
     now: Duration,
 ) {
     for record in catalog.members(service) {
-        if let Some(id) = record.spec.metadata.get(FOLLOWER_KEY).filter(|id| !followers.contains_key(*id)) {
-            followers.insert(id.to_owned(), Follower::expected(record.spec.address(), now));
+        if let Some(id) =
+            record.spec.metadata.get(SUPERVISOR_ID_KEY).filter(|id| !supervisors.contains_key(*id))
+        {
+            supervisors.insert(id.to_owned(), Supervisor::expected(record.spec.address(), now));
         }
     }
 }
 
-/// Groups the instances and followers of a service by host.
+/// Groups the instances and supervisors of a service by host.
 pub(super) fn survey<'a>(fleet: Fleet<'a>, versions: &'a Versions, deploy: &Deploy) -> Hosts<'a> {
-    let Fleet { catalog, tracker, service, followers, now } = fleet;
+    let Fleet { catalog, tracker, service, supervisors, now } = fleet;
     let (revision, standby) = (catalog.versions_revision(service), versions.orders.standby());
     let mut hosts = Hosts::new();
-    for (id, follower) in followers.iter().filter(|(_, it)| fleet.takes_part(versions, deploy, it)) {
-        let (name, has_vanished) = (follower.report.host.as_str(), follower.has_vanished(now));
+    for (id, supervisor) in supervisors.iter().filter(|(_, it)| fleet.takes_part(versions, deploy, it)) {
+        let (name, has_vanished) = (supervisor.report.host.as_str(), supervisor.has_vanished(now));
         // A higher revision is from a history that a rollback has lost.
-        let is_behind = follower.report.revision != revision;
+        let is_behind = supervisor.report.revision != revision;
         let host = HostView {
             name,
-            follower: Some(follower),
+            supervisor: Some(supervisor),
             has_vanished,
             is_behind,
             standby,
             ..HostView::default()
         };
-        hosts.insert(HostKey::Follower(id.clone()), host);
+        hosts.insert(HostKey::Supervisor(id.clone()), host);
     }
     // The instances of a supervisor with a fixed version do not name it.
-    let fixed = followers.iter().filter(|(_, it)| it.report.profile.fixed && !it.is_absent(now));
+    let fixed = supervisors.iter().filter(|(_, it)| it.report.profile.fixed && !it.is_absent(now));
     let fixed: BTreeMap<&str, &String> =
         fixed.filter(|_| deploy.kind == DeployKind::Restart).map(|(id, it)| (&*it.report.host, id)).collect();
     for record in catalog.members(service) {
         let key = match HostKey::of(record) {
-            HostKey::Address(host) if fixed.contains_key(&*host) => HostKey::Follower(fixed[&*host].clone()),
+            HostKey::Address(host) if fixed.contains_key(&*host) => {
+                HostKey::Supervisor(fixed[&*host].clone())
+            }
             key => key,
         };
         // A renewal does not replace the instances of other tools.
@@ -114,12 +118,12 @@ pub(super) fn survey<'a>(fleet: Fleet<'a>, versions: &'a Versions, deploy: &Depl
     let is_all_out = hosts.values().all(|host| host.old.is_empty() && host.new.is_empty())
         && tracker.expired_instances(service, None).is_empty();
     for host in hosts.values_mut() {
-        if let Some(follower) = host.follower
-            && (follower.report.profile.worker
+        if let Some(supervisor) = host.supervisor
+            && (supervisor.report.profile.worker
                 || ((is_all_out || deploy.is_renewal()) && host.old.is_empty() && host.is_taken_out(deploy)))
         {
             let ready = |side| {
-                vec![Readiness::Ready; follower.ready_copies_of(deploy, side).min(REPORTED_MAX) as usize]
+                vec![Readiness::Ready; supervisor.ready_copies_of(deploy, side).min(REPORTED_MAX) as usize]
             };
             (host.old, host.new) = (ready(Side::Old), ready(Side::New));
         }
@@ -135,12 +139,13 @@ pub(super) fn any_healthy(instances: &[Readiness]) -> bool {
 impl HostView<'_> {
     /// Returns whether the deploy neither waits for this host nor believes its failures.
     pub fn is_absent(&self) -> bool {
-        self.has_vanished || self.follower.is_some_and(|follower| follower.report.leaving)
+        self.has_vanished || self.supervisor.is_some_and(|supervisor| supervisor.report.leaving)
     }
 
-    /// Returns whether its follower has a ready copy of the new release that is drained or in maintenance.
+    /// Returns whether its supervisor has a ready copy of the new release that is drained or in maintenance.
     pub fn is_taken_out(&self, deploy: &Deploy) -> bool {
-        self.follower.is_some_and(|it| it.ready_copies_of(deploy, Side::New) > 0) && self.has_new_out(deploy)
+        self.supervisor.is_some_and(|it| it.ready_copies_of(deploy, Side::New) > 0)
+            && self.has_new_out(deploy)
     }
 
     /// Returns whether an instance of the new release is draining or in maintenance.
@@ -150,19 +155,19 @@ impl HostView<'_> {
             .any(|it| deploy.side_of_record(it) == Some(Side::New) && it.spec.status != Status::Up)
     }
 
-    /// Returns the evidence if its follower cannot run the new version.
+    /// Returns the evidence if its supervisor cannot run the new version.
     pub fn failure(&self, deploy: &Deploy) -> Option<String> {
-        Some(format!("{}: {}", self.name, self.follower?.failure(deploy)?))
+        Some(format!("{}: {}", self.name, self.supervisor?.failure(deploy)?))
     }
 
     /// Returns the host's state.
     pub fn status(&self, deploy: &Deploy) -> HostStatus {
-        let (state, detail) = match (self.follower, deploy.winner_and_loser()) {
-            (Some(follower), _) if follower.report.leaving => (HostState::Vanished, "it was stopped"),
+        let (state, detail) = match (self.supervisor, deploy.winner_and_loser()) {
+            (Some(supervisor), _) if supervisor.report.leaving => (HostState::Vanished, "it was stopped"),
             _ if self.has_vanished => (HostState::Vanished, "it stopped reporting"),
-            (Some(follower), None) => starting(follower, deploy),
+            (Some(supervisor), None) => starting(supervisor, deploy),
             (Some(_), Some(_)) if self.is_behind => (HostState::Stopping, ""),
-            (Some(follower), Some(sides)) => stopping(follower, deploy, sides, self.standby),
+            (Some(supervisor), Some(sides)) => stopping(supervisor, deploy, sides, self.standby),
             (None, None) => match self.new.iter().find_map(Readiness::reason) {
                 Some(reason) => (HostState::Starting, reason),
                 None if self.new.is_empty() => (HostState::Waiting, ""),
@@ -176,55 +181,55 @@ impl HostView<'_> {
             (None, Some(_)) => (HostState::Done, ""),
         };
         let (name, detail) = (clip(self.name.to_owned()), detail.to_owned());
-        HostStatus { name, follows: self.follower.is_some(), state, detail }
+        HostStatus { name, follows: self.supervisor.is_some(), state, detail }
     }
 
-    /// Returns whether the deploy must wait for this host's copy of the new version. A follower that has not reported to
+    /// Returns whether the deploy must wait for this host's copy of the new version. A supervisor that has not reported to
     /// this leader counts only if an old instance of it is up.
     pub fn is_awaited(&self, deploy: &Deploy) -> bool {
-        match self.follower {
+        match self.supervisor {
             _ if self.is_absent() => false,
-            Some(follower) => {
-                let takes_part = follower.report.seq > 0 || !self.old.is_empty();
-                takes_part && starting(follower, deploy).0 != HostState::Ready
+            Some(supervisor) => {
+                let takes_part = supervisor.report.seq > 0 || !self.old.is_empty();
+                takes_part && starting(supervisor, deploy).0 != HostState::Ready
             }
             None => self.new.iter().any(|readiness| *readiness != Readiness::Ready),
         }
     }
 }
 
-/// Returns the state of a follower in an undecided deploy.
-fn starting<'a>(follower: &'a Follower, deploy: &Deploy) -> (HostState, &'a str) {
+/// Returns the state of a supervisor in an undecided deploy.
+fn starting<'a>(supervisor: &'a Supervisor, deploy: &Deploy) -> (HostState, &'a str) {
     let states = [
         (CopyState::Failed, HostState::Failed),
         (CopyState::Ready, HostState::Ready),
         (CopyState::Starting, HostState::Starting),
     ];
-    let find = |(copy, host)| Some((host, follower.copy_of(deploy, Side::New, copy)?.detail.as_str()));
-    let is_complete = follower.ready_copies_of(deploy, Side::New) >= follower.wanted_copies();
+    let find = |(copy, host)| Some((host, supervisor.copy_of(deploy, Side::New, copy)?.detail.as_str()));
+    let is_complete = supervisor.ready_copies_of(deploy, Side::New) >= supervisor.wanted_copies();
     let found = states
         .into_iter()
         .filter(|it| is_complete || it.0 != CopyState::Ready)
         .find_map(find)
-        .filter(|_| follower.report.deploy_id == deploy.id);
+        .filter(|_| supervisor.report.deploy_id == deploy.id);
     found.unwrap_or((HostState::Waiting, ""))
 }
 
-/// Returns the state of a follower in a decided deploy.
+/// Returns the state of a supervisor in a decided deploy.
 fn stopping<'a>(
-    follower: &'a Follower,
+    supervisor: &'a Supervisor,
     deploy: &Deploy,
     (winner, loser): (Side, Side),
     standby: Option<&str>,
 ) -> (HostState, &'a str) {
-    // A follower that has missed an earlier deploy may run a third version.
+    // A supervisor that has missed an earlier deploy may run a third version.
     let may_stay = |it: &CopyReport| {
         deploy.side_of_copy(it) == Some(winner)
             || Some(&*it.version) == standby
             || it.state == CopyState::Kept
     };
-    let others = || follower.report.copies.iter().filter(|it| !may_stay(it));
-    let failed = |side| follower.copy_of(deploy, side, CopyState::Failed);
+    let others = || supervisor.report.copies.iter().filter(|it| !may_stay(it));
+    let failed = |side| supervisor.copy_of(deploy, side, CopyState::Failed);
     match (failed(winner), failed(loser)) {
         _ if others().any(|it| it.state == CopyState::Stopping) => (HostState::Stopping, ""),
         (Some(failed), _) => (HostState::Failed, &failed.detail),

@@ -1,11 +1,11 @@
-//! The leader's memory of all deploys and followers during one term. It proposes the transitions that are due.
+//! The leader's memory of all deploys and supervisors during one term. It proposes the transitions that are due.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::{Duration, Instant},
 };
 
-use flux_records::{Placement, follow::Assignment};
+use flux_records::{Placement, supervision::Assignment};
 use registry_catalog::{
     Catalog, Provenance, ServiceName,
     deploys::Phase,
@@ -15,12 +15,12 @@ use registry_catalog::{
 use super::{
     assignment::assign,
     fleet::Fleet,
-    followers::{Follower, FollowerReport, Followers, VANISHED_AFTER},
-    hosts::{expect_followers, survey},
+    hosts::{expect_supervisors, survey},
     placements::{self, Silences},
     queue::Queues,
     record::{DeployKind, HISTORY_MAX},
     running::{DeployView, Output, Progress, RunningDeploy},
+    supervisors::{Supervisor, SupervisorReport, Supervisors, VANISHED_AFTER},
     transitions::{Request, RunningCommand, ServiceDeploys},
     upkeep,
 };
@@ -37,11 +37,11 @@ const STANDBY_FEATURE: &str = "standby";
 const OUTPUTS_MAX: usize = 1_000;
 /// A longer gap between two calls means that the leader could not listen. The rest of it does not count as time.
 const STALL: Duration = Duration::from_secs(1);
-/// Outside a deploy, a follower is forgotten after this much silence.
+/// Outside a deploy, a supervisor is forgotten after this much silence.
 const FORGET_AFTER: Duration = Duration::from_secs(10);
-/// The maximum number of followers of all services.
-const FOLLOWERS_MAX: usize = 100_000;
-/// How long the leader holds a follower's call outside a deploy, and the least that it does during one.
+/// The maximum number of supervisors of all services.
+const SUPERVISORS_MAX: usize = 100_000;
+/// How long the leader holds a supervisor's call outside a deploy, and the least that it does during one.
 const HOLD_IDLE: Duration = Duration::from_secs(2);
 const HOLD_BUSY: Duration = Duration::from_millis(250);
 
@@ -56,7 +56,7 @@ pub struct Transition {
     pub writes: Vec<RowWrite>,
 }
 
-/// What follows from a follower's report.
+/// What follows from a supervisor's report.
 #[derive(Clone, Debug)]
 pub struct Heard {
     /// How long to hold its call.
@@ -75,10 +75,10 @@ pub struct Engine {
     revision: u64,
     /// The services that may have a transition.
     active: BTreeMap<ServiceName, (ServiceDeploys, RunningDeploy)>,
-    followers: BTreeMap<ServiceName, Followers>,
-    follower_count: usize,
+    supervisors: BTreeMap<ServiceName, Supervisors>,
+    supervisor_count: usize,
     swept: Duration,
-    /// The services with a follower that has asked for its first start or for a pause since the last tick.
+    /// The services with a supervisor that has asked for its first start or for a pause since the last tick.
     asking: BTreeSet<ServiceName>,
     /// Each with its time of arrival.
     outputs: BTreeMap<ServiceName, (Duration, Output)>,
@@ -115,37 +115,38 @@ impl Engine {
         (catalog, tracker): (&'a Catalog, &'a Tracker),
         service: &'a ServiceName,
     ) -> Fleet<'a> {
-        static NONE: Followers = Followers::new();
+        static NONE: Supervisors = Supervisors::new();
         Fleet {
             catalog,
             tracker,
             service,
-            followers: self.followers.get(service).unwrap_or(&NONE),
+            supervisors: self.supervisors.get(service).unwrap_or(&NONE),
             now: self.clock,
         }
     }
 
-    /// Records a follower's report. Returns `None` if there are too many followers.
+    /// Records a supervisor's report. Returns `None` if there are too many supervisors.
     pub fn hear(
         &mut self,
         (catalog, tracker): (&Catalog, &Tracker),
         service: &ServiceName,
-        report: &FollowerReport,
+        report: &SupervisorReport,
         now: Instant,
     ) -> Option<Heard> {
         let (now, is_running) = (self.read_clock(now), self.is_running(service));
-        if !self.followers.get(service).is_some_and(|followers| followers.contains_key(&report.id)) {
-            if self.follower_count >= FOLLOWERS_MAX {
+        if !self.supervisors.get(service).is_some_and(|supervisors| supervisors.contains_key(&report.id)) {
+            if self.supervisor_count >= SUPERVISORS_MAX {
                 return None;
             }
-            self.follower_count += 1;
+            self.supervisor_count += 1;
         }
-        let followers = self.followers.entry(service.clone()).or_default();
-        let follower = followers.entry(report.id.clone()).or_insert_with(|| Follower::expected("", now));
-        follower.hear(report, now);
-        let asks = follower.awaits_first_start() || follower.report.state.wants_pause;
-        // The followers of a deploy make at most 1,000 calls a second, until they reach the idle interval.
-        let busy = Duration::from_millis(followers.len() as u64).clamp(HOLD_BUSY, HOLD_IDLE);
+        let supervisors = self.supervisors.entry(service.clone()).or_default();
+        let supervisor =
+            supervisors.entry(report.id.clone()).or_insert_with(|| Supervisor::expected("", now));
+        supervisor.hear(report, now);
+        let asks = supervisor.awaits_first_start() || supervisor.report.state.wants_pause;
+        // The supervisors of a deploy make at most 1,000 calls a second, until they reach the idle interval.
+        let busy = Duration::from_millis(supervisors.len() as u64).clamp(HOLD_BUSY, HOLD_IDLE);
         if asks {
             self.asking.insert(service.clone());
         }
@@ -158,13 +159,13 @@ impl Engine {
         }
         let fleet = self.fleet((catalog, tracker), service);
         let is_busy = is_running || report.deploy_id > 0 || report.state.wants_pause;
-        let placement = placements::update(fleet, &fleet.followers[&report.id]);
+        let placement = placements::update(fleet, &fleet.supervisors[&report.id]);
         Some(Heard { hold: if is_busy { busy } else { HOLD_IDLE }, placement })
     }
 
     /// Keeps the output of the first host that fails in a deploy.
-    fn keep_output(&mut self, service: &ServiceName, report: &FollowerReport) {
-        let FollowerReport { deploy_id, host, state, .. } = report;
+    fn keep_output(&mut self, service: &ServiceName, report: &SupervisorReport) {
+        let SupervisorReport { deploy_id, host, state, .. } = report;
         if self.output(service).is_some_and(|kept| kept.deploy_id == *deploy_id && kept.host != *host) {
             return;
         }
@@ -176,7 +177,7 @@ impl Engine {
         }
     }
 
-    /// Returns what the follower `id` must do, if the leader has heard from it.
+    /// Returns what the supervisor `id` must do, if the leader has heard from it.
     pub fn assignment(
         &self,
         state: (&Catalog, &Tracker),
@@ -185,7 +186,7 @@ impl Engine {
         now: Instant,
     ) -> Option<Assignment> {
         let fleet = self.fleet(state, service);
-        Some(assign(fleet, fleet.followers.get(id)?, now))
+        Some(assign(fleet, fleet.supervisors.get(id)?, now))
     }
 
     /// Iterates by service and host over the placements of one service or of all, from after the key `after`.
@@ -199,7 +200,7 @@ impl Engine {
         if service.is_none() {
             let keys = state.0.table(Table::Placements).after(after).map(|(key, _)| key);
             services.extend(keys.filter_map(|key| ServiceName::new(Table::Placements.service_of(key)?).ok()));
-            services.extend(self.followers.keys().cloned());
+            services.extend(self.supervisors.keys().cloned());
         }
         let after = after.split_once(KEY_SEPARATOR).unwrap_or((after, ""));
         let services = services.into_iter().filter(move |service| service.as_str() >= after.0);
@@ -210,11 +211,11 @@ impl Engine {
     /// Returns the service and the host of each supervisor that reports.
     pub(crate) fn heard_supervisors(&self) -> BTreeSet<(&str, &str)> {
         let mut heard = BTreeSet::new();
-        for (service, followers) in &self.followers {
-            let present = followers
+        for (service, supervisors) in &self.supervisors {
+            let present = supervisors
                 .values()
-                .filter(|follower| follower.report.seq > 0 && !follower.is_absent(self.clock));
-            heard.extend(present.map(|follower| (service.as_str(), follower.report.host.as_str())));
+                .filter(|supervisor| supervisor.report.seq > 0 && !supervisor.is_absent(self.clock));
+            heard.extend(present.map(|supervisor| (service.as_str(), supervisor.report.host.as_str())));
         }
         heard
     }
@@ -226,7 +227,7 @@ impl Engine {
 
     /// Returns the writes that end the placements that have been silent for too long, as of the last tick.
     pub fn expired_placements(&mut self, catalog: &Catalog) -> Vec<RowWrite> {
-        self.silences.sweep(catalog, &self.followers, self.clock)
+        self.silences.sweep(catalog, &self.supervisors, self.clock)
     }
 
     /// Returns what a request that queues must wait for. It keeps its place until [`Engine::dequeue`].
@@ -308,15 +309,15 @@ impl Engine {
     ) -> Vec<Transition> {
         let now = self.read_clock(instant);
         self.sync(catalog);
-        self.forget_followers(now);
+        self.forget_supervisors(now);
         self.queues.expire(now);
         let (mut transitions, standbys) = (Vec::new(), std::mem::take(&mut self.standbys));
         for (service, (rows, run)) in &mut self.active {
-            let followers = self.followers.entry(service.clone()).or_default();
+            let supervisors = self.supervisors.entry(service.clone()).or_default();
             if rows.running().is_some() {
-                expect_followers(catalog, service, followers, now);
+                expect_supervisors(catalog, service, supervisors, now);
             }
-            let fleet = Fleet { catalog, tracker, service, followers, now };
+            let fleet = Fleet { catalog, tracker, service, supervisors, now };
             let since = standbys.get(service).copied().unwrap_or(now);
             self.standbys.extend(rows.versions.orders.standby().map(|_| (service.clone(), since)));
             let next = upkeep::step(rows, fleet, now - since).or_else(|| {
@@ -339,7 +340,7 @@ impl Engine {
         self.active.values().all(|(rows, _)| rows.running().is_none())
     }
 
-    /// Reads the rows of the services that have changed, or whose followers ask for something.
+    /// Reads the rows of the services that have changed, or whose supervisors ask for something.
     fn sync(&mut self, catalog: &Catalog) {
         let (table, asking) = (catalog.table(Table::Deploys), std::mem::take(&mut self.asking));
         let known = std::mem::replace(&mut self.revision, table.revision());
@@ -359,21 +360,21 @@ impl Engine {
         }
     }
 
-    fn forget_followers(&mut self, now: Duration) {
+    fn forget_supervisors(&mut self, now: Duration) {
         if now < self.swept + STALL {
             return;
         }
-        let mut followers = std::mem::take(&mut self.followers);
-        followers.retain(|service, followers| {
-            // A running deploy remembers the followers that have vanished, to name them and not to expect them again.
+        let mut supervisors = std::mem::take(&mut self.supervisors);
+        supervisors.retain(|service, supervisors| {
+            // A running deploy remembers the supervisors that have vanished, to name them and not to expect them again.
             let is_running = self.is_running(service);
-            followers.retain(|_, follower| {
-                is_running || follower.silence(now) < FORGET_AFTER || follower.is_between_copies(now)
+            supervisors.retain(|_, supervisor| {
+                is_running || supervisor.silence(now) < FORGET_AFTER || supervisor.is_between_copies(now)
             });
-            !followers.is_empty()
+            !supervisors.is_empty()
         });
-        (self.follower_count, self.swept) = (followers.values().map(Followers::len).sum(), now);
-        self.followers = followers;
+        (self.supervisor_count, self.swept) = (supervisors.values().map(Supervisors::len).sum(), now);
+        self.supervisors = supervisors;
     }
 }
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use failpoints::Bug;
-use flux_records::follow::CopyState;
+use flux_records::supervision::CopyState;
 use registry_catalog::deploys::DeployOutcome;
 
 use super::{
@@ -59,9 +59,9 @@ impl Fleet<'_> {
         }
         // One note stands for all hosts, because a deploy has room for only a few.
         let mut keepers = BTreeMap::<String, Vec<&str>>::new();
-        for follower in self.present() {
-            for kept in follower.report.copies.iter().filter(|copy| copy.state == CopyState::Kept) {
-                keepers.entry(kept.describe_kept()).or_default().push(&follower.report.host);
+        for supervisor in self.present() {
+            for kept in supervisor.report.copies.iter().filter(|copy| copy.state == CopyState::Kept) {
+                keepers.entry(kept.describe_kept()).or_default().push(&supervisor.report.host);
             }
         }
         for (kept, mut hosts) in keepers {

@@ -9,7 +9,7 @@ use std::{
 use failpoints::Bug;
 use flux_records::{
     Placement, PlacementRow,
-    follow::{CopyReport, CopyState, Profile, TaskKind, TaskState},
+    supervision::{CopyReport, CopyState, Profile, TaskKind, TaskState},
 };
 use registry_catalog::{
     Catalog, ServiceName, Status,
@@ -19,8 +19,8 @@ use registry_catalog::{
 
 use super::{
     fleet::Fleet,
-    followers::{FOLLOWER_KEY, Follower, Followers, VANISHED_AFTER},
     record::clip,
+    supervisors::{SUPERVISOR_ID_KEY, Supervisor, Supervisors, VANISHED_AFTER},
 };
 use crate::barriers::Readiness;
 
@@ -33,15 +33,15 @@ const EXPIRIES_MAX: usize = 256;
 const PER_SERVICE_MAX: usize = 10_000;
 
 /// Returns the row that a supervisor asks for. One with a fixed version has none, unless it is installed.
-fn wanted(follower: &Follower) -> Option<PlacementRow> {
-    let profile = follower.report.profile.clone();
+fn wanted(supervisor: &Supervisor) -> Option<PlacementRow> {
+    let profile = supervisor.report.profile.clone();
     (profile.installed || !profile.fixed)
-        .then(|| PlacementRow { profile, owner: follower.report.owner.clone() })
+        .then(|| PlacementRow { profile, owner: supervisor.report.owner.clone() })
 }
 
-/// Returns the write that the last report of `follower` calls for.
-pub(super) fn update(fleet: Fleet<'_>, follower: &Follower) -> Option<RowWrite> {
-    let (report, new) = (&follower.report, wanted(follower)?);
+/// Returns the write that the last report of `supervisor` calls for.
+pub(super) fn update(fleet: Fleet<'_>, supervisor: &Supervisor) -> Option<RowWrite> {
+    let (report, new) = (&supervisor.report, wanted(supervisor)?);
     let key = PlacementRow::key(fleet.service.as_str(), &report.host);
     let row = fleet.catalog.table(Table::Placements).get(&key);
     let (old, mod_rev) = (row.map(|row| PlacementRow::decode(&row.value)), row.map_or(0, |row| row.mod_rev));
@@ -76,15 +76,15 @@ impl Silences {
     pub fn sweep(
         &mut self,
         catalog: &Catalog,
-        followers: &BTreeMap<ServiceName, Followers>,
+        supervisors: &BTreeMap<ServiceName, Supervisors>,
         now: Duration,
     ) -> Vec<RowWrite> {
         if now < self.swept + SWEEP_INTERVAL {
             return Vec::new();
         }
         let mut heard = BTreeSet::new();
-        for (service, followers) in followers {
-            let present = followers.values().filter(|it| !it.is_absent(now));
+        for (service, supervisors) in supervisors {
+            let present = supervisors.values().filter(|it| !it.is_absent(now));
             heard.extend(present.map(|it| (service.as_str(), it.report.host.as_str())));
         }
         let (known, mut writes) = (std::mem::take(&mut self.since), Vec::new());
@@ -108,7 +108,7 @@ impl Silences {
 #[derive(Default)]
 struct PlacedHost<'a> {
     row: Option<Profile>,
-    supervisors: Vec<&'a Follower>,
+    supervisors: Vec<&'a Supervisor>,
     /// The version of each instance that fails the balancers' health check, and the reason.
     unhealthy: Vec<(&'a str, String)>,
 }
@@ -119,13 +119,13 @@ pub(super) fn describe(fleet: Fleet<'_>) -> Vec<Placement> {
     for (name, row) in fleet.catalog.placements(fleet.service) {
         hosts.entry(name).or_default().row = Some(row.profile);
     }
-    for follower in fleet.present() {
-        hosts.entry(&follower.report.host).or_default().supervisors.push(follower);
+    for supervisor in fleet.present() {
+        hosts.entry(&supervisor.report.host).or_default().supervisors.push(supervisor);
     }
     for record in fleet.catalog.members(fleet.service).filter(|it| it.spec.status == Status::Up) {
         let Readiness::Unhealthy(why) = fleet.tracker.readiness(record) else { continue };
-        let follower = record.spec.metadata.get(FOLLOWER_KEY).and_then(|id| fleet.followers.get(id));
-        let host = hosts.get_mut(follower.map_or(record.spec.address(), |it| it.report.host.as_str()));
+        let supervisor = record.spec.metadata.get(SUPERVISOR_ID_KEY).and_then(|id| fleet.supervisors.get(id));
+        let host = hosts.get_mut(supervisor.map_or(record.spec.address(), |it| it.report.host.as_str()));
         if let Some(host) = host.filter(|host| host.supervisors.iter().any(|it| it.owns(record))) {
             host.unhealthy.push((record.spec.version.as_str(), why));
         }
@@ -146,7 +146,8 @@ impl PlacedHost<'_> {
         (placement.version, placement.copies) =
             (recorded.unwrap_or(&profile.version).to_owned(), profile.copies);
         if self.supervisors.is_empty() {
-            let has_left = || fleet.followers.values().any(|it| it.report.host == name && it.report.leaving);
+            let has_left =
+                || fleet.supervisors.values().any(|it| it.report.host == name && it.report.leaving);
             if fleet.now >= VANISHED_AFTER || has_left() {
                 placement.problem = "its supervisor is stopped or unreachable".to_owned();
                 placement.off = fleet.catalog.is_drained_address(name);
@@ -207,8 +208,8 @@ impl PlacedHost<'_> {
             why.clone()
         } else if let Some(starting) = copies(CopyState::Starting).next().filter(|_| waiting.is_none()) {
             format!("starting: {}", starting.detail).trim_end_matches(": ").to_owned()
-        } else if let Some(follower) = waiting {
-            let failed = follower.report.state.task.as_ref().filter(|it| it.state == TaskState::Failed);
+        } else if let Some(supervisor) = waiting {
+            let failed = supervisor.report.state.task.as_ref().filter(|it| it.state == TaskState::Failed);
             failed.map_or("waiting for --before-deploy".to_owned(), |it| it.detail.clone())
         } else if placement.version.is_empty() && !profile.fixed {
             "no version has been deployed".to_owned()

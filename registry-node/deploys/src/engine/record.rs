@@ -5,10 +5,9 @@
 use std::time::Duration;
 
 use flux_records::{
-    PinnedImage, ReleaseId, VERSION_BYTES_MAX,
-    follow::{Checks, TEXT_BYTES_MAX},
-    json_only,
+    PinnedImage, ReleaseId, VERSION_BYTES_MAX, json_only,
     observations::Responses,
+    supervision::{Checks, TEXT_BYTES_MAX},
 };
 use registry_catalog::{
     Invalid,
@@ -222,7 +221,7 @@ pub enum HostState {
     Done,
 }
 
-/// A follower, or the instances that other tools have started at one address.
+/// A supervisor, or the instances that other tools have started at one address.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HostStatus {
     /// The host's name or address.

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use flux_records::{
     deadline::describe_cut,
-    follow::{CopyState, JOB_TIME_MAX, TaskState},
+    supervision::{CopyState, JOB_TIME_MAX, TaskState},
 };
 use registry_catalog::deploys::{DeployOutcome, Phase, StartStep};
 use serde::{Deserialize, Serialize};
@@ -25,11 +25,11 @@ use self::{
     view::{BARRIER_MAX, Decision, Next, time_out, with_detail},
 };
 use super::{
-    followers::repeated_restarts,
     hosts::{HostView, any_healthy},
     migrate,
     record::{Deploy, DeployKind, Ending, HostState, HostStatus, LIST_MAX, clip},
     sides::Side,
+    supervisors::repeated_restarts,
     transitions::ServiceDeploys,
 };
 use crate::{
@@ -135,7 +135,7 @@ impl RunningDeploy {
             self.ordered = (revision, view.now);
         }
         let is_stopping = || {
-            view.followers().flat_map(|it| &it.report.copies).any(|copy| copy.state == CopyState::Stopping)
+            view.supervisors().flat_map(|it| &it.report.copies).any(|copy| copy.state == CopyState::Stopping)
         };
         if deploy.plan.stop_first && view.now < self.ordered.1 + JOB_TIME_MAX && is_stopping() {
             self.last_stopping = view.now;
@@ -253,7 +253,7 @@ impl RunningDeploy {
             Decision::Unchanged => {
                 let deploy = rows.latest();
                 (deploy.release, deploy.plan.standby_ms) = Default::default();
-                rows.versions.orders.assigned.take_if(|it| it.follower.is_none());
+                rows.versions.orders.assigned.take_if(|it| it.supervisor.is_none());
                 rows.advance(view.at_ms);
                 "advance"
             }
@@ -261,7 +261,7 @@ impl RunningDeploy {
                 rows.advance(view.at_ms);
                 let deploy = rows.latest();
                 if deploy.is_renewal() && deploy.outcome == Some(DeployOutcome::Promoted) {
-                    deploy.replaced = view.followers().count().max(1) as u32;
+                    deploy.replaced = view.supervisors().count().max(1) as u32;
                 }
                 "advance"
             }
@@ -303,7 +303,7 @@ impl RunningDeploy {
         let failure = || {
             let failed = self.evidence.failed_host(deploy, view.hosts, view.now);
             failed
-                .or_else(|| repeated_restarts(view.fleet.followers, deploy.id, view.now))
+                .or_else(|| repeated_restarts(view.fleet.supervisors, deploy.id, view.now))
                 .filter(|_| deploy.undoes == 0)
         };
         // Once the old version has stopped, a rollback no longer helps a lost balancer.
@@ -344,7 +344,7 @@ impl RunningDeploy {
             self.last_healthy = view.now;
             return Next::WaitFor(format!("{host} to report"));
         }
-        let late = view.present().find(|host| host.follower.is_some() && host.is_awaited(deploy));
+        let late = view.present().find(|host| host.supervisor.is_some() && host.is_awaited(deploy));
         let late = late.filter(|_| (deploy.stage().phase, deploy.stage().share) == (Phase::Steps, 100));
         if late.is_some() {
             self.last_incomplete = view.now;
@@ -464,7 +464,7 @@ impl RunningDeploy {
                 }
             }
         }
-        // A follower that has joined late must not be left with the old version alone, nor with copies that are about to crash.
+        // A supervisor that has joined late must not be left with the old version alone, nor with copies that are about to crash.
         let Some(host) = late else {
             let steady = view.now - self.last_incomplete;
             self.progress.hold_left = planned.min(LATE_HOLD_MAX).saturating_sub(steady);
@@ -501,7 +501,7 @@ fn pin_image(deploy: &mut Deploy, view: &DeployView<'_>) {
     let is_open = deploy.release.image.is_none() && deploy.outcome.is_none() && deploy.undoes == 0;
     if is_open {
         let loaded = view
-            .followers()
+            .supervisors()
             .filter(|it| it.report.deploy_id == deploy.id && it.report.state.next_image.is_some());
         // A host that could not pull the image still has the old one.
         let first = loaded.min_by_key(|it| (it.has_task(TaskState::Unchanged), &it.report.host));

@@ -4,7 +4,7 @@
 
 use flux_records::{
     GENERATION_KEY,
-    follow::{CopyReport, CopyState},
+    supervision::{CopyReport, CopyState},
 };
 use registry_catalog::{
     Record,
@@ -13,8 +13,8 @@ use registry_catalog::{
 
 use super::{
     fleet::Fleet,
-    followers::Follower,
     record::{Deploy, DeployKind},
+    supervisors::Supervisor,
 };
 
 /// One of the two releases of a deploy.
@@ -67,13 +67,13 @@ impl Deploy {
         (self.name(Side::Old), self.name(Side::New))
     }
 
-    /// Returns whether it concerns a supervisor like `follower`. One with a fixed version takes part only in restarts.
-    pub(super) fn concerns(&self, follower: &Follower) -> bool {
-        self.kind == DeployKind::Restart || !follower.report.profile.fixed
+    /// Returns whether it concerns a supervisor like `supervisor`. One with a fixed version takes part only in restarts.
+    pub(super) fn concerns(&self, supervisor: &Supervisor) -> bool {
+        self.kind == DeployKind::Restart || !supervisor.report.profile.fixed
     }
 }
 
-impl Follower {
+impl Supervisor {
     /// Returns its copy of one release of `deploy` in `state`.
     pub fn copy_of(&self, deploy: &Deploy, side: Side, state: CopyState) -> Option<&CopyReport> {
         self.report.copies.iter().find(|copy| copy.state == state && deploy.side_of_copy(copy) == Some(side))
@@ -83,7 +83,7 @@ impl Follower {
         self.copy_of(deploy, side, CopyState::Ready).map_or(0, CopyReport::count)
     }
 
-    /// Returns the evidence if the new release has failed in `deploy`, and the follower has outlived that.
+    /// Returns the evidence if the new release has failed in `deploy`, and the supervisor has outlived that.
     pub fn failure(&self, deploy: &Deploy) -> Option<&str> {
         let is_believed = self.report.deploy_id == deploy.id && self.has_outlived_failures();
         self.copy_of(deploy, Side::New, CopyState::Failed).filter(|_| is_believed).map(|copy| &*copy.detail)
@@ -91,15 +91,15 @@ impl Follower {
 
     /// Returns its place among hosts that take turns.
     pub fn turn(&self) -> Turn {
-        let (host, follower) = (self.report.host.clone(), self.report.id.clone());
-        Turn { lacks_command: !self.report.profile.before_deploy, host, follower }
+        let (host, supervisor) = (self.report.host.clone(), self.report.id.clone());
+        Turn { lacks_command: !self.report.profile.before_deploy, host, supervisor }
     }
 }
 
 impl<'a> Fleet<'a> {
-    /// Returns whether `follower` takes part in `deploy`. A renewal leaves out the hosts that have yet to start at all.
-    pub fn takes_part(self, versions: &Versions, deploy: &Deploy, follower: &Follower) -> bool {
-        deploy.concerns(follower)
-            && (deploy.kind == DeployKind::Version || self.unprepared(versions, follower).is_none())
+    /// Returns whether `supervisor` takes part in `deploy`. A renewal leaves out the hosts that have yet to start at all.
+    pub fn takes_part(self, versions: &Versions, deploy: &Deploy, supervisor: &Supervisor) -> bool {
+        deploy.concerns(supervisor)
+            && (deploy.kind == DeployKind::Version || self.unprepared(versions, supervisor).is_none())
     }
 }

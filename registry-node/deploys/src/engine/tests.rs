@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use flux_records::{EncodedNotice, follow::Profile};
+use flux_records::{EncodedNotice, supervision::Profile};
 use registry_catalog::{
     Catalog, Command, InstanceId, Outcome, Proposal, Provenance, ServiceName, Spec, Status, Traffic,
     tables::Table,
@@ -35,7 +35,7 @@ struct World {
     engine: Engine,
     now: Instant,
     seq: u64,
-    /// The followers by name.
+    /// The supervisors by name.
     hosts: BTreeMap<&'static str, Host>,
     /// Those that run the supervisor's plan, the status of their new instances, and what they have done, such as `a start v2`.
     supervisors: BTreeMap<&'static str, supervisor::Supervisor>,
@@ -84,7 +84,7 @@ fn plan() -> DeployPlan {
 }
 
 impl World {
-    /// Creates a service whose followers run `v1`.
+    /// Creates a service whose supervisors run `v1`.
     fn new(hosts: &[&'static str]) -> World {
         let (catalog, now) = (Catalog::default(), Instant::now());
         let mut world = World {
@@ -129,7 +129,7 @@ impl World {
         let mut spec = Spec::new(id(&format!("{host}-{version}")), web(), format!("http://{host}:80"));
         spec.version = version.into();
         if self.hosts.contains_key(host) {
-            spec.metadata = [(FOLLOWER_KEY, host)].into_iter().collect();
+            spec.metadata = [(SUPERVISOR_ID_KEY, host)].into_iter().collect();
         }
         self.apply(Command::Register { spec: spec.into(), expected: None });
     }
@@ -225,9 +225,9 @@ impl World {
         }
     }
 
-    fn hear(&mut self, report: &FollowerReport) {
+    fn hear(&mut self, report: &SupervisorReport) {
         let heard = self.engine.hear((&self.catalog, &self.tracker), &web(), report, self.now);
-        if let Some(write) = heard.expect("there are few followers").placement {
+        if let Some(write) = heard.expect("there are few supervisors").placement {
             self.apply(Command::WriteRows { table: Table::Placements, writes: vec![write] });
         }
     }
@@ -236,10 +236,10 @@ impl World {
         self.engine.assignment((&self.catalog, &self.tracker), &web(), id, self.now)
     }
 
-    /// Returns the assignment of a follower, which first calls if the leader does not know it.
+    /// Returns the assignment of a supervisor, which first calls if the leader does not know it.
     fn ask(&mut self, name: &str) -> Assignment {
         if self.assignment(name).is_none() {
-            self.hear(&FollowerReport::new(
+            self.hear(&SupervisorReport::new(
                 name,
                 name,
                 1,
@@ -251,7 +251,7 @@ impl World {
         self.assignment(name).unwrap()
     }
 
-    /// Makes a follower act on its assignment and report. A copy takes one tick to stop.
+    /// Makes a supervisor act on its assignment and report. A copy takes one tick to stop.
     fn follow(&mut self, name: &'static str) {
         let Assignment { version, candidate, deploy_id, revision, .. } = self.ask(name);
         let version = if version.is_empty() { "v1".to_owned() } else { version };
@@ -275,7 +275,7 @@ impl World {
             }
         }
         let (id, host, seq) = (name.to_owned(), name.to_owned(), self.seq);
-        let report = FollowerReport {
+        let report = SupervisorReport {
             id,
             host,
             seq,

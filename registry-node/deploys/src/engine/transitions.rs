@@ -265,7 +265,7 @@ impl ServiceDeploys {
         self.roll_back(Ending::Requested, format!("{REQUESTED} {}", actor(cause)), cause.at_ms);
     }
 
-    /// Gives all requests back to the old release. The followers keep the new one until the balancers have confirmed.
+    /// Gives all requests back to the old release. The supervisors keep the new one until the balancers have confirmed.
     pub(super) fn roll_back(&mut self, ending: Ending, reason: String, at_ms: u64) {
         roll_back(self.latest(), ending, reason, at_ms);
         let has_requests = !self.latest().workers;

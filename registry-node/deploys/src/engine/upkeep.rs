@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use flux_records::follow::{TaskKind, TaskState};
+use flux_records::supervision::{TaskKind, TaskState};
 use registry_catalog::deploys::StartStep;
 
 use super::{fleet::Fleet, transitions::ServiceDeploys};
@@ -41,7 +41,7 @@ pub(super) fn step(
     if let Some(assigned) = &rows.versions.orders.assigned {
         let state = fleet.progress(assigned).map_or(TaskState::Running, |it| it.state);
         let is_awaited = rows.running().is_some_and(|it| it.id == assigned.deploy_id && it.outcome.is_none());
-        let holder = assigned.follower.as_ref().and_then(|id| fleet.followers.get(id));
+        let holder = assigned.supervisor.as_ref().and_then(|id| fleet.supervisors.get(id));
         let never_begins = rows.offered_task().is_none()
             && fleet.progress(assigned).is_none()
             && holder.is_some_and(|it| it.report.revision == fleet.catalog.versions_revision(fleet.service));

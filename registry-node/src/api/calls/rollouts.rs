@@ -1,7 +1,7 @@
 //! The `Rollouts` service.
 
 mod convert;
-mod follower;
+mod supervision;
 
 use proto::registry::v1 as pb;
 use registry_catalog::{ServiceName, check_label, check_name};
@@ -102,9 +102,9 @@ pub async fn follow(request: pb::FollowRequest, client: Client) -> Result<pb::Fo
     check_name("id", &request.id)?;
     check_label("host", &request.host)?;
     let (service, known) = (ServiceName::new(&request.service)?, request.known_revision);
-    let follow = client.registry.follow_deploys(service, follower::report(request)?, known);
+    let follow = client.registry.follow_deploys(service, supervision::report(request)?, known);
     let Answer { header: from, value } = client.until_shutdown(Box::pin(follow)).await?;
-    let mut response = follower::response(value);
+    let mut response = supervision::response(value);
     response.header = Some(header(&from));
     Ok(response)
 }

@@ -5,7 +5,7 @@ use proto::registry::v1 as wire;
 
 use crate::transport::rest_request::Request;
 
-/// The longest time that the leader holds a follower's call.
+/// The longest time that the leader holds a supervisor's call.
 const FOLLOW_HOLD_MS: u32 = 2_000;
 
 /// The time that a node may take to validate and store each route, in addition to the call's timeout.

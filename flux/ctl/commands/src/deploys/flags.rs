@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use flux_client::{DeployOptions, check_version};
-use flux_records::follow::Checks;
+use flux_records::supervision::Checks;
 use flux_session::CliError;
 use flux_session::flags::instance::Reason;
 use flux_session::flags::values::duration;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flux_client::{Error, FOLLOWER_KEY, ServiceSettings, Settings};
+use flux_client::{Error, SUPERVISOR_ID_KEY, ServiceSettings, Settings};
 use flux_records::history::DataSource;
 use flux_records::{KEY_SEPARATOR, Pause, Table, recorded_version};
 use flux_routes::tags::Format;
@@ -237,7 +237,7 @@ impl Comparison {
                 Part::Instances(instances) => {
                     for instance in instances {
                         self.saved.add_instance(&instance);
-                        if instance.metadata.contains_key(FOLLOWER_KEY) {
+                        if instance.metadata.contains_key(SUPERVISOR_ID_KEY) {
                             let ttl_ms = self.followed.entry(instance.service).or_default();
                             *ttl_ms = instance.ttl_ms.max(*ttl_ms);
                         }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use flux_client::FOLLOWER_KEY;
+use flux_client::SUPERVISOR_ID_KEY;
 use flux_records::SUPERVISOR_KEY;
 use proto::registry::v1 as wire;
 
 /// Earlier releases mark only the instances of `run --follow`.
 pub(super) fn is_supervised(instance: &wire::Instance) -> bool {
-    [SUPERVISOR_KEY, FOLLOWER_KEY].iter().any(|key| instance.metadata.contains_key(*key))
+    [SUPERVISOR_KEY, SUPERVISOR_ID_KEY].iter().any(|key| instance.metadata.contains_key(*key))
 }
 
 /// The cluster's supervised instances.

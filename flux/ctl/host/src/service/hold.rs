@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use flux_client::{Assignment, Client, Error, Follower};
+use flux_client::{Assignment, Client, Error, Supervision};
 use flux_commands::losses;
-use flux_records::follow::{Profile, Report};
+use flux_records::supervision::{Profile, SupervisorState};
 use flux_session::{CliError, Session};
 use proto::registry::v1::loss::Need;
 use tokio::time::timeout;
@@ -14,19 +14,19 @@ const RETRY_TIME: Duration = Duration::from_secs(60);
 
 /// Reports as a supervisor that is about to stop its copies. The registry then pauses the service whenever no other host
 /// serves it, until the reports end. It needs only the service's own token.
-pub(super) struct Notice(Follower);
+pub(super) struct Notice(Supervision);
 
 impl Notice {
     /// Returns once the copies of `host` may stop.
     pub async fn give(client: &Client, service: &str, host: &str) -> Result<Notice, CliError> {
-        let mut follower = client.supervise(service, host, Profile { fixed: true, ..Profile::default() });
-        let report = Report { has_started: true, wants_pause: true, ..Report::default() };
-        follower.report_state(&Assignment::default(), report);
-        let consent = async { while !follower.next().await.orders.is_some_and(|it| it.may_stop) {} };
+        let mut supervision = client.supervise(service, host, Profile { fixed: true, ..Profile::default() });
+        let report = SupervisorState { has_started: true, wants_pause: true, ..SupervisorState::default() };
+        supervision.report_state(&Assignment::default(), report);
+        let consent = async { while !supervision.next().await.orders.is_some_and(|it| it.may_stop) {} };
         if timeout(RETRY_TIME, consent).await.is_ok() {
-            return Ok(Notice(follower));
+            return Ok(Notice(supervision));
         }
-        let why = follower.error().map_or("a balancer has not confirmed".to_owned(), |it| it.to_string());
+        let why = supervision.error().map_or("a balancer has not confirmed".to_owned(), |it| it.to_string());
         Err(CliError::TimedOut {
             what: format!("cannot hold the requests of {service}: {why}"),
             hint: "see `registryctl balancers`, and repeat the command".to_owned(),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use flux_records::follow::{Checks, Profile};
+use flux_records::supervision::{Checks, Profile};
 
 /// The flags of `run` that the plan depends on.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use flux_records::follow::Orders;
-use flux_records::follow::{
+use flux_records::supervision::Orders;
+use flux_records::supervision::{
     CopyState::{Ready, Starting, Stopping},
     Profile,
 };

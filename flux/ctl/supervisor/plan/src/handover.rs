@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use flux_records::follow::CopyState::Ready;
+use flux_records::supervision::CopyState::Ready;
 
 use super::{Cause, Keeping, Load, Plan, PlannedCopy, Role, Start};
 

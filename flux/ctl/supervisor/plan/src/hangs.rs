@@ -6,8 +6,8 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
-use flux_records::follow::CopyState::{Ready, Stopping};
-use flux_records::follow::{HANGS_PERIOD, HealthReport};
+use flux_records::supervision::CopyState::{Ready, Stopping};
+use flux_records::supervision::{HANGS_PERIOD, HealthReport};
 
 use super::copies::Goal;
 use super::{Action, Dismissal, Keeping, Plan, PlannedCopy, Role};

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
-use flux_records::follow::{SAVE_TIME_MAX, Task, TaskKind, TaskReport, TaskState};
+use flux_records::supervision::{SAVE_TIME_MAX, Task, TaskKind, TaskReport, TaskState};
 
 use super::copies::Goal;
 use super::{Action, Cause, Comparison, Failure, Plan, PlannedCopy, Role, Settings, Work};

@@ -27,11 +27,11 @@ pub use self::action::{
     Action, Cause, Comparison, Dismissal, Failure, HangPolicy, Role, Settings, Start, Work,
 };
 use flux_records::PinnedImage;
-use flux_records::follow::RESTARTS_PERIOD;
-use flux_records::follow::{
+use flux_records::supervision::RESTARTS_PERIOD;
+use flux_records::supervision::{
     Assignment, CopyReport,
     CopyState::{self, Failed, Kept, Ready, Starting, Stopping},
-    ENTRIES_MAX, Orders, Profile, Report, TaskReport, TaskState,
+    ENTRIES_MAX, Orders, Profile, SupervisorState, TaskReport, TaskState,
 };
 
 use self::hangs::Hangs;
@@ -131,7 +131,7 @@ impl PlannedCopy {
 }
 
 impl Plan {
-    /// Creates a plan that runs `version` until the registry names another. If that is empty, a follower waits.
+    /// Creates a plan that runs `version` until the registry names another. If that is empty, it waits.
     pub fn new(settings: Settings, version: &str) -> Plan {
         let mut plan = Plan { settings, ..Plan::default() };
         if plan.profile().fixed || !version.is_empty() {
@@ -321,7 +321,7 @@ impl Plan {
     }
 
     /// Returns what the registry must know.
-    pub fn report(&self) -> Report {
+    pub fn report(&self) -> SupervisorState {
         let entry = |release, state, detail: &str| self.releases[&release].report(state, detail);
         let describe = |copy: &PlannedCopy| match copy.kept_for() {
             // Without a generation, the kept copies of one version are counted together.
@@ -348,7 +348,7 @@ impl Plan {
         let image = |release: Option<u64>| self.releases[&release?].image.clone();
         let further_cuts = (self.further_cuts > 0)
             .then(|| format!("made {} more cuts, which `registryctl logs` names", self.further_cuts));
-        Report {
+        SupervisorState {
             copies,
             has_started: self.has_started,
             task,

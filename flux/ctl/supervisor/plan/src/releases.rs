@@ -1,7 +1,7 @@
 //! Decides which release is wanted and which is the registry's candidate, and has them loaded.
 
 use flux_records::PinnedImage;
-use flux_records::follow::{CopyReport, CopyState};
+use flux_records::supervision::{CopyReport, CopyState};
 
 use super::{Action, Cause, Plan, Work};
 

@@ -4,7 +4,7 @@ mod random;
 mod renewals;
 
 use flux_records::ReleaseId;
-use flux_records::follow::{Task, TaskKind};
+use flux_records::supervision::{Task, TaskKind};
 
 use super::*;
 

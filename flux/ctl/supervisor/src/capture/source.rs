@@ -44,7 +44,7 @@ pub(super) async fn serve(session: &Session<'_>, capture: &Capture, service: &st
                 query = Some(answer.value);
                 CALL_GAP
             }
-            // The registration and the follower log these errors.
+            // The registration and the event loop log these errors.
             Err(error) if error.is_retryable() => retry_pause(failures),
             Err(_) => REFUSAL_GAP,
         };

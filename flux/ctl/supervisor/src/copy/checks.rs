@@ -10,7 +10,7 @@ use std::time::Duration;
 use flux_client::{Client, Instance};
 use flux_plan::Comparison;
 use flux_probe::Failure;
-use flux_records::follow::Checks;
+use flux_records::supervision::Checks;
 use futures_util::future::{LocalBoxFuture, join_all};
 use http::{HeaderMap, HeaderValue, header};
 use tokio::sync::Notify;

@@ -7,7 +7,7 @@ use std::time::Instant;
 use failpoints::Bug;
 use flux_plan::{Action, Cause, Dismissal, Health, Role, Start, Work};
 use flux_records::deadline::describe_cut;
-use flux_records::follow::HealthReport;
+use flux_records::supervision::HealthReport;
 use futures_util::FutureExt;
 use futures_util::future::LocalBoxFuture;
 use tokio::sync::mpsc;
@@ -101,7 +101,7 @@ impl<'a, 's> Supervisor<'a, 's> {
     /// Carries out the plan's actions. Breaks if `run` must exit.
     pub(super) fn act(&mut self, now: Instant) -> ControlFlow<()> {
         self.protect_volumes();
-        self.plan.set_lost_registry(self.follower.error().is_some());
+        self.plan.set_lost_registry(self.supervision.error().is_some());
         let actions = self.plan.actions(now);
         self.adopt_reloaded_flags();
         self.protect_volumes();
@@ -150,7 +150,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                     .log("the image has volumes, so each copy stops before its successor starts");
             }
             self.plan.set_stop_first(stop_first);
-            self.follower.set_profile(self.plan.profile().clone());
+            self.supervision.set_profile(self.plan.profile().clone());
         }
     }
 
@@ -170,7 +170,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                 }
                 let launch = self.launch_for(id);
                 let launch = if launch.flags.follow {
-                    launch.at(version, self.follower.id())
+                    launch.at(version, self.supervision.id())
                 } else {
                     Ok(launch.clone())
                 };

@@ -100,7 +100,7 @@ impl Order {
             arguments: Some(self.arguments),
             started_in: self.directory.map(Into::into),
             environment: self.environment,
-            follower: None,
+            supervisor_id: None,
             edits: Default::default(),
         })
     }

@@ -98,7 +98,7 @@ async fn try_new_program(family: &Family, inheritance: &Inheritance) -> Result<(
     command.args(&line[1..]);
     let run = async { timeout(CHECK_TIMEOUT, family.run_helper(command, store(inheritance)?.into())).await? };
     let output = Box::pin(run).await.map_err(|error| format!("cannot run {program}: {error}"))?;
-    if !output.status.success() || output.stdout != inheritance.follower.as_bytes() {
+    if !output.status.success() || output.stdout != inheritance.supervisor_id.as_bytes() {
         let errors = String::from_utf8_lossy(&output.stderr);
         let why = errors.lines().find(|line| !line.contains("warning: ")).unwrap_or("it gave no reason");
         return Err(format!("{program} cannot take over, and {}: {why}", describe(output.status)));
@@ -106,7 +106,7 @@ async fn try_new_program(family: &Family, inheritance: &Inheritance) -> Result<(
     Ok(())
 }
 
-/// Reads an inheritance from standard input, and prints its follower's id if this program can continue with it.
+/// Reads an inheritance from standard input, and prints its supervisor's id if this program can continue with it.
 pub fn check<'a>(session: &'a mut Session<'_>, flags: &'a Run) -> LocalBoxFuture<'a, Result<(), CliError>> {
     Box::pin(async move {
         let inheritance = read(io::stdin()).map_err(failed)?;
@@ -114,7 +114,7 @@ pub fn check<'a>(session: &'a mut Session<'_>, flags: &'a Run) -> LocalBoxFuture
         flags.check()?;
         Launch::restore(&inheritance.launch, flags)?;
         for saved in &inheritance.releases {
-            let release = Release::restore(&family, saved, flags, &inheritance.follower)?;
+            let release = Release::restore(&family, saved, flags, &inheritance.supervisor_id)?;
             let Some(image) = release.image.as_ref().filter(|image| saved.is_wanted && image.owns_data())
             else {
                 continue;
@@ -133,7 +133,7 @@ pub fn check<'a>(session: &'a mut Session<'_>, flags: &'a Run) -> LocalBoxFuture
             }
             sleep(SETTLE_TIME).await;
         }
-        session.print(&inheritance.follower)
+        session.print(&inheritance.supervisor_id)
     })
 }
 

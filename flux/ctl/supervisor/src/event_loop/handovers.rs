@@ -5,7 +5,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use flux_client::Assignment;
-use flux_records::follow::Orders;
+use flux_records::supervision::Orders;
 use flux_session::CliError;
 use futures_util::future::LocalBoxFuture;
 use prost::Message;
@@ -75,7 +75,7 @@ impl Supervisor<'_, '_> {
             process: Process { generation: self.process.generation + 1, ..self.process },
             reply: reply.descriptor(),
             host: self.context.host.to_owned(),
-            follower: self.follower.id().to_owned(),
+            supervisor_id: self.supervision.id().to_owned(),
             assignment: self.assignment.as_ref().map(|it| inheritance::Assignment {
                 version: it.version.clone(),
                 revision: it.revision,
@@ -106,7 +106,8 @@ impl Supervisor<'_, '_> {
     /// Continues with the copies of the previous program. `own` has the flags of the process.
     pub(super) fn adopt(&mut self, inheritance: &Inheritance, own: &Run) -> Result<(), CliError> {
         for saved in &inheritance.releases {
-            let release = Rc::new(Release::restore(&self.context.family, saved, own, &inheritance.follower)?);
+            let release =
+                Rc::new(Release::restore(&self.context.family, saved, own, &inheritance.supervisor_id)?);
             let slots: Vec<_> = saved.copies.iter().map(|copy| copy.slot).collect();
             let profile = self.plan.profile();
             let version = if profile.fixed { &profile.version } else { &saved.version }.clone();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use flux_records::follow::CopyState;
+use flux_records::supervision::CopyState;
 use flux_runtime::systemd;
 
 use super::Supervisor;
@@ -108,7 +108,7 @@ impl Supervisor<'_, '_> {
             && let Some(launch) = launch.take()
         {
             self.launch = *launch;
-            self.follower.set_profile(self.plan.profile().clone());
+            self.supervision.set_profile(self.plan.profile().clone());
         }
     }
 

@@ -1,7 +1,7 @@
 //! What the supervisor must know before its first copy: the host's name and the version.
 
 use flux_client::internal::within;
-use flux_client::{Assignment, Code, Error, Follower};
+use flux_client::{Assignment, Code, Error, Supervision};
 use flux_session::{CliError, Session};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
@@ -54,7 +54,7 @@ pub(crate) async fn first_version(
     session: &Session<'_>,
     flags: &Run,
     remembered: &Remembered,
-    follower: &mut Follower,
+    supervision: &mut Supervision,
     readiness: &mut Readiness,
 ) -> Result<(String, Option<Assignment>), CliError> {
     let given = flags.first_version("").to_owned();
@@ -63,13 +63,13 @@ pub(crate) async fn first_version(
         return Ok((given, None));
     }
     loop {
-        let answer = within(&session.client, session.timeout, follower.next()).await;
+        let answer = within(&session.client, session.timeout, supervision.next()).await;
         let choices: [&str; 3] = match &answer {
             Some(assignment) if flags.follow => [&assignment.version, &given, &remembered.version],
             _ => ["", &remembered.version, &given],
         };
         let version = choices.into_iter().find(|version| !version.is_empty()).unwrap_or_default().to_owned();
-        match (&answer, refusal(follower)) {
+        match (&answer, refusal(supervision)) {
             (Some(_), _) => {}
             (None, _) if !needs_orders && !flags.follow => {}
             (None, _) if !needs_orders && !version.is_empty() => {
@@ -94,6 +94,6 @@ pub(crate) async fn first_version(
 }
 
 /// Returns the registry's last error, if waiting will not end it.
-pub(crate) fn refusal(follower: &Follower) -> Option<Error> {
-    follower.error().filter(|error| error.code() == Code::InvalidArgument || error.is_access_error())
+pub(crate) fn refusal(supervision: &Supervision) -> Option<Error> {
+    supervision.error().filter(|error| error.code() == Code::InvalidArgument || error.is_access_error())
 }

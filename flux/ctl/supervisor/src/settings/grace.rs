@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use flux_records::follow::{JOB_TIME_MAX, SAVE_TIME_MAX};
+use flux_records::supervision::{JOB_TIME_MAX, SAVE_TIME_MAX};
 
 use super::flags::Run;
 

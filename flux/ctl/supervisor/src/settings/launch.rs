@@ -36,8 +36,8 @@ pub(crate) struct Launch {
     /// `None` if the directory has no name that this process can use.
     pub started_in: Option<PathBuf>,
     pub environment: Vec<(OsString, OsString)>,
-    /// The id of the follower that starts this copy.
-    pub follower: Option<String>,
+    /// The id of the supervisor that starts this copy.
+    pub supervisor_id: Option<String>,
     /// How the unit's variables have changed since systemd set `environment`.
     pub edits: Edits,
 }
@@ -83,7 +83,7 @@ impl Launch {
             arguments: None,
             started_in: working_directory(),
             environment,
-            follower: None,
+            supervisor_id: None,
             edits: Edits::default(),
         }
     }
@@ -104,20 +104,20 @@ impl Launch {
             arguments: saved.arguments.clone(),
             started_in: saved.directory.clone().map(Into::into),
             environment: saved.environment.clone(),
-            follower: None,
+            supervisor_id: None,
             edits: Edits(Rc::new(RefCell::new(saved.edits.clone()))),
         })
     }
 
-    /// Returns the launch of one of the copies of `follower`. The label becomes a part of paths and commands, so it is
+    /// Returns the launch of one of the copies of a supervisor. The label becomes a part of paths and commands, so it is
     /// checked here, whoever has checked it before.
-    pub fn at(&self, version: &str, follower: &str) -> Result<Launch, CliError> {
+    pub fn at(&self, version: &str, supervisor_id: &str) -> Result<Launch, CliError> {
         check_version(version).map_err(|flaw| CliError::Other(format!("invalid version: {flaw}")))?;
         let mut flags = self.flags.clone();
         version.clone_into(&mut flags.instance.version);
         flags.command.iter_mut().for_each(|word| *word = with_version(word, version));
         flags.directory = flags.directory.map(|name| with_version(name.as_os_str(), version).into());
-        Ok(Launch { flags, follower: Some(follower.to_owned()), ..self.clone() })
+        Ok(Launch { flags, supervisor_id: Some(supervisor_id.to_owned()), ..self.clone() })
     }
 
     pub fn variable(&self, name: &str) -> Option<&OsStr> {

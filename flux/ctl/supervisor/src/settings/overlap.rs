@@ -3,7 +3,7 @@
 //! The `VOLUME` lines of an image also prevent an overlap. They are known only once a release is loaded.
 
 use flux_plan::Settings;
-use flux_records::follow::Profile;
+use flux_records::supervision::Profile;
 use flux_session::CliError;
 
 use super::flags::{Port, Run};

@@ -23,9 +23,9 @@ const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'
 
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(crate) struct Remembered {
-    /// The last version that a follower has served, or empty.
+    /// The last version that a supervisor has served, or empty.
     pub version: String,
-    /// The last recorded generation that a follower has known.
+    /// The last recorded generation that a supervisor has known.
     pub generation: u64,
     pub slots: Vec<Saved>,
 }
@@ -95,7 +95,7 @@ impl Memory {
     }
 }
 
-/// Returns the last version that a follower has served.
+/// Returns the last version that a supervisor has served.
 pub(crate) fn last_version(launch: &Launch) -> io::Result<String> {
     let version = read(launch, "version")?;
     check_version(&version).map(|()| version).map_err(io::Error::other)

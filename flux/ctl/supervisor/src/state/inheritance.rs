@@ -22,7 +22,8 @@ pub(crate) struct Inheritance {
     pub reply: Option<RawFd>,
     /// The name and the id under which the supervisor reports.
     pub host: String,
-    pub follower: String,
+    #[serde(rename = "follower")]
+    pub supervisor_id: String,
     pub assignment: Option<Assignment>,
     pub launch: SavedLaunch,
     pub slots: Vec<Saved>,

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use registry_catalog::{Catalog, Role, ServiceName};
 use registry_deploys::engine::{
-    Assignment, Deploy, DeployOutcome, FollowerReport, HISTORY_MAX, Progress, Request, RunningCommand,
-    ServiceDeploys,
+    Assignment, Deploy, DeployOutcome, HISTORY_MAX, Progress, Request, RunningCommand, ServiceDeploys,
+    SupervisorReport,
 };
 use serde_json::json;
 use tokio::time::Instant;
@@ -19,7 +19,7 @@ use crate::{
 
 /// The maximum number of deploys in a list.
 const LISTED_MAX: usize = 500;
-/// The longest time that the leader holds a follower's call.
+/// The longest time that the leader holds a supervisor's call.
 const FOLLOW_HOLD_MAX: Duration = Duration::from_secs(2);
 
 /// The result of [`Registry::change_deploys`].
@@ -153,17 +153,17 @@ impl Registry {
         Ok(answer)
     }
 
-    /// Passes a follower's report to the leader, and returns its assignment. While the revision of that is `known`, the
+    /// Passes a supervisor's report to the leader, and returns its assignment. While the revision of that is `known`, the
     /// leader holds the call for a short time.
     pub async fn follow_deploys(
         &self,
         service: ServiceName,
-        mut report: FollowerReport,
+        mut report: SupervisorReport,
         known: u64,
     ) -> Result<Answer<Assignment>, Error> {
         let core = self.authorize("follow", Need::Service(Role::Register, &service))?;
         report.owner = self.identity().name().to_string();
-        // At the limit, the call is still served, so that the follower does not seem to have vanished.
+        // At the limit, the call is still served, so that the supervisor does not seem to have vanished.
         let permit = core.deploys.table_polls.try_acquire().ok();
         let call = DeployCall::Follow { service, report, known, holds: permit.is_some() };
         let mut sent = false;

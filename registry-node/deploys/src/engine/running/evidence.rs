@@ -11,11 +11,11 @@ use registry_catalog::{InstanceId, deploys::Phase};
 use crate::{
     barriers::Readiness,
     engine::{
-        followers::CopyState,
         hosts::{HostKey, HostView, Hosts, any_healthy},
         judge::{Doubt, Measured, WarmUp},
         record::{Deploy, clip},
         sides::Side,
+        supervisors::CopyState,
     },
     traffic::Sample,
 };
@@ -38,7 +38,7 @@ pub(super) struct Evidence {
 #[derive(Debug, Default)]
 struct HostEvidence {
     name: String,
-    /// Counts with their time of arrival, until the follower has outlived them.
+    /// Counts with their time of arrival, until the supervisor has outlived them.
     pending: VecDeque<(Duration, Measured)>,
     whole: Measured,
     period: Measured,
@@ -76,22 +76,23 @@ impl Evidence {
         self.hosts.retain(|key, known| {
             let host = hosts.get(key);
             let is_gone = match key {
-                HostKey::Follower(_) => host.is_none_or(HostView::is_absent),
+                HostKey::Supervisor(_) => host.is_none_or(HostView::is_absent),
                 HostKey::Address(_) => {
                     known.had_old
                         && host.is_none_or(|host| !any_healthy(&host.old) && !any_healthy(&host.new))
                 }
             };
-            let was_stopped = host.and_then(|host| host.follower).is_some_and(|it| it.report.leaving);
+            let was_stopped = host.and_then(|host| host.supervisor).is_some_and(|it| it.report.leaving);
             // Other tools stop the losing version of a decided deploy.
-            if is_gone && !was_stopped && (deploy.outcome.is_none() || matches!(key, HostKey::Follower(_))) {
+            if is_gone && !was_stopped && (deploy.outcome.is_none() || matches!(key, HostKey::Supervisor(_)))
+            {
                 vanished.push(VanishedHost { name: &known.name }.to_string());
             }
             !is_gone
         });
         for (key, host) in hosts.iter().filter(|(_, host)| !host.is_absent()) {
             let new = || HostEvidence { name: clip(host.name.to_owned()), ..HostEvidence::default() };
-            if host.follower.is_some()
+            if host.supervisor.is_some()
                 || any_healthy(&host.old)
                 || any_healthy(&host.new)
                 || self.hosts.contains_key(key)
@@ -164,7 +165,7 @@ impl Evidence {
     pub fn failed_host(&self, deploy: &Deploy, hosts: &Hosts<'_>, now: Duration) -> Option<String> {
         self.hosts.iter().find_map(|(key, known)| {
             let (host, name, to) = (hosts.get(key)?, &known.name, deploy.name(Side::New));
-            if let Some(detail) = host.follower.and_then(|follower| follower.failure(deploy)) {
+            if let Some(detail) = host.supervisor.and_then(|supervisor| supervisor.failure(deploy)) {
                 return Some(format!(
                     "{name}: {}",
                     if detail.is_empty() { "the new copy failed" } else { detail }
@@ -172,7 +173,7 @@ impl Evidence {
             }
             let since = known.down_since.filter(|since| now >= *since + DOWN_MAX)?;
             let why = host.new.iter().find_map(Readiness::reason).unwrap_or("it is no longer registered");
-            let is_alive = host.follower.is_none_or(|follower| follower.outlived(since));
+            let is_alive = host.supervisor.is_none_or(|supervisor| supervisor.outlived(since));
             is_alive.then(|| format!("{name}: {to} stopped being ready: {why}"))
         })
     }
@@ -180,8 +181,8 @@ impl Evidence {
     /// Returns a host whose new copy is down or has failed, while it is not yet known whether the host is alive.
     pub fn doubtful_host(&self, deploy: &Deploy, hosts: &Hosts<'_>) -> Option<&str> {
         let has_failed = |key: &HostKey| {
-            let follower = hosts.get(key).and_then(|host| host.follower);
-            follower.is_some_and(|it| {
+            let supervisor = hosts.get(key).and_then(|host| host.supervisor);
+            supervisor.is_some_and(|it| {
                 it.report.deploy_id == deploy.id && it.copy_of(deploy, Side::New, CopyState::Failed).is_some()
             })
         };
@@ -199,15 +200,15 @@ impl HostEvidence {
 
     fn follow(&mut self, deploy: &Deploy, host: &HostView<'_>, now: Duration) {
         let is_believed =
-            |(arrived, _): &mut (Duration, Measured)| host.follower.is_none_or(|it| it.outlived(*arrived));
+            |(arrived, _): &mut (Duration, Measured)| host.supervisor.is_none_or(|it| it.outlived(*arrived));
         while let Some((_, measured)) = self.pending.pop_front_if(is_believed) {
             self.whole += measured;
             self.period += measured;
         }
         let old_is_ready = host.old.contains(&Readiness::Ready);
-        let reports_ready = host.follower.is_some_and(|follower| {
-            follower.report.deploy_id == deploy.id
-                && follower.copy_of(deploy, Side::New, CopyState::Ready).is_some()
+        let reports_ready = host.supervisor.is_some_and(|supervisor| {
+            supervisor.report.deploy_id == deploy.id
+                && supervisor.copy_of(deploy, Side::New, CopyState::Ready).is_some()
         });
         self.had_old |= old_is_ready;
         self.had_new |= host.new.contains(&Readiness::Ready) || reports_ready;

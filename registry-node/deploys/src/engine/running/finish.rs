@@ -3,17 +3,17 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use failpoints::Bug;
-use flux_records::follow::{CopyState, JOB_TIME_MAX, TaskKind};
 use flux_records::released_texts::VanishedHost;
+use flux_records::supervision::{CopyState, JOB_TIME_MAX, TaskKind};
 use registry_catalog::deploys::{DeployOutcome, StartStep};
 
 use super::view::{BARRIER_MAX, Decision, DeployView, Next, name_hosts, with_detail};
 use crate::{
     barriers::Readiness,
     engine::{
-        followers::{Follower, restarted},
         record::{Deploy, DeployKind, Ending, HostState, HostStatus, LIST_MAX},
         sides::Side,
+        supervisors::{Supervisor, restarted},
         transitions::ServiceDeploys,
     },
 };
@@ -47,18 +47,18 @@ pub(super) fn next(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>
     }
     if winner == Side::Old && has_stopped_old(rows, deploy) {
         let from = deploy.name(Side::Old);
-        let has = |follower: &Follower, state| follower.copy_of(deploy, Side::Old, state).is_some();
+        let has = |supervisor: &Supervisor, state| supervisor.copy_of(deploy, Side::Old, state).is_some();
         let mut serving = view.present().filter(|host| host.old.contains(&Readiness::Ready));
         if orders.paused
             && orders.deploy_owns_pause()
             && !fleet.needs_pause()
-            && serving.any(|host| host.follower.is_some_and(|it| has(it, CopyState::Ready)))
+            && serving.any(|host| host.supervisor.is_some_and(|it| has(it, CopyState::Ready)))
         {
             return Next::Apply(Decision::order("resume", rows, |it| it.paused = false));
         }
         // While no other host serves, releasing the requests without a vanished host would only fail them.
         let awaited = view.hosts.values().filter_map(|host| {
-            host.follower.filter(|it| !host.is_absent() || orders.paused && fleet.may_supply(it))
+            host.supervisor.filter(|it| !host.is_absent() || orders.paused && fleet.may_supply(it))
         });
         let starting = awaited.filter(|it| {
             let lacks_copy = match has(it, CopyState::Ready) {
@@ -86,23 +86,23 @@ fn has_stopped_old(rows: &ServiceDeploys, deploy: &Deploy) -> bool {
         || deploy.plan.stop_first && !deploy.stops_all_first() && orders.step > StartStep::None
 }
 
-/// Returns an instance of the losing version that its follower has stopped, but has failed to deregister.
+/// Returns an instance of the losing version that its supervisor has stopped, but has failed to deregister.
 fn left_behind<'a>(deploy: &Deploy, view: &DeployView<'a>) -> Option<&'a str> {
     let loser = deploy.loser().filter(|_| deploy.kind == DeployKind::Version)?;
-    let has_stopped = |follower: &Follower| {
-        follower.report.copies.iter().all(|it| it.version != loser || it.state == CopyState::Failed)
+    let has_stopped = |supervisor: &Supervisor| {
+        supervisor.report.copies.iter().all(|it| it.version != loser || it.state == CopyState::Failed)
     };
     let hosts =
-        view.hosts.values().filter(|host| !host.is_absent() && host.follower.is_some_and(has_stopped));
+        view.hosts.values().filter(|host| !host.is_absent() && host.supervisor.is_some_and(has_stopped));
     let record = hosts.flat_map(|host| &host.records).find(|record| record.spec.version == loser)?;
     Some(record.spec.id.as_str())
 }
 
-/// Names the followers that still run the losing version.
+/// Names the supervisors that still run the losing version.
 fn stopping(deploy: &Deploy, view: &DeployView<'_>) -> Option<String> {
-    let followers = view.hosts.values().filter(|host| host.follower.is_some());
+    let supervisors = view.hosts.values().filter(|host| host.supervisor.is_some());
     name_hosts(
-        followers.filter(|host| host.status(deploy).state == HostState::Stopping).map(|host| host.name),
+        supervisors.filter(|host| host.status(deploy).state == HostState::Stopping).map(|host| host.name),
     )
 }
 
@@ -136,7 +136,7 @@ pub(super) fn summarise(rows: &mut ServiceDeploys, view: &DeployView<'_>, hosts:
     }
     if deploy.kind == DeployKind::Version {
         summarise_other_tools(deploy, view);
-    } else if is_rolled_back && has_stopped_old && !view.followers().all(|it| it.report.profile.image) {
+    } else if is_rolled_back && has_stopped_old && !view.supervisors().all(|it| it.report.profile.image) {
         deploy.note(
             "any old copy that had stopped first has started again from the program's present files, which may have changed"
                 .to_owned(),
@@ -158,9 +158,9 @@ pub(super) fn summarise(rows: &mut ServiceDeploys, view: &DeployView<'_>, hosts:
             .note(format!("the balancers refused {} {requests} with 503 during the deploy", deploy.refused));
     }
     let mut notes = BTreeMap::<&str, Vec<&str>>::new();
-    for follower in fleet.followers.values().filter(|it| it.report.deploy_id == deploy.id) {
-        for note in &follower.report.state.notes {
-            notes.entry(note).or_default().push(&follower.report.host);
+    for supervisor in fleet.supervisors.values().filter(|it| it.report.deploy_id == deploy.id) {
+        for note in &supervisor.report.state.notes {
+            notes.entry(note).or_default().push(&supervisor.report.host);
         }
     }
     for (note, mut hosts) in notes {
@@ -176,9 +176,9 @@ fn summarise_hosts(deploy: &mut Deploy, view: &DeployView<'_>) {
     if let Some(hosts) = stopping(deploy, view) {
         deploy.note(format!("{loser_name} has not stopped on {hosts}"));
     }
-    for follower in view.followers() {
-        if let Some(copy) = follower.copy_of(deploy, winner, CopyState::Failed) {
-            deploy.note(format!("{} cannot run {winner_name}: {}", follower.report.host, copy.detail));
+    for supervisor in view.supervisors() {
+        if let Some(copy) = supervisor.copy_of(deploy, winner, CopyState::Failed) {
+            deploy.note(format!("{} cannot run {winner_name}: {}", supervisor.report.host, copy.detail));
         }
     }
     if winner == Side::New {
@@ -186,7 +186,7 @@ fn summarise_hosts(deploy: &mut Deploy, view: &DeployView<'_>) {
         if let Some(hosts) = name_hosts(out.map(|host| host.name)) {
             deploy.note(format!("{winner_name} stays drained or in maintenance on {hosts}"));
         }
-        let restarted = restarted(view.fleet.followers, deploy.id, view.now);
+        let restarted = restarted(view.fleet.supervisors, deploy.id, view.now);
         if let Some(hosts) = name_hosts(restarted.iter().map(|it| &*it.report.host)) {
             deploy.note(format!("the supervisor restarted on {hosts} during the deploy"));
         }
@@ -195,7 +195,7 @@ fn summarise_hosts(deploy: &mut Deploy, view: &DeployView<'_>) {
 
 fn summarise_other_tools(deploy: &mut Deploy, view: &DeployView<'_>) {
     let (fleet, loser) = (view.fleet, deploy.loser().unwrap_or_default().to_owned());
-    let others = view.hosts.values().filter(|host| host.follower.is_none()).flat_map(|host| &host.records);
+    let others = view.hosts.values().filter(|host| host.supervisor.is_none()).flat_map(|host| &host.records);
     let losing = others.filter(|record| record.spec.version == loser);
     let mut ids: Vec<_> = losing.map(|record| record.spec.id.to_string()).collect();
     if ids.len() > LIST_MAX {

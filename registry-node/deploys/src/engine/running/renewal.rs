@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use flux_records::follow::{CopyState, TaskKind, TaskState};
+use flux_records::supervision::{CopyState, TaskKind, TaskState};
 use registry_catalog::deploys::{AssignedTask, Phase, StartStep};
 
 use super::view::{Decision, DeployView, Next, name_hosts};
 use crate::engine::{
-    followers::Follower,
     record::{Deploy, DeployKind},
+    supervisors::Supervisor,
     transitions::ServiceDeploys,
 };
 
@@ -18,18 +18,18 @@ const RECOVERY_MAX: Duration = Duration::from_secs(15);
 
 const NO_EARLIER_IMAGE: &str = "no host that reports has one to return to";
 
-fn has_image(follower: &Follower) -> bool {
-    follower.report.profile.image
+fn has_image(supervisor: &Supervisor) -> bool {
+    supervisor.report.profile.image
 }
 
 /// Returns the first transition of a renewal, or what it waits for.
 pub(super) fn begin(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, began: Duration) -> Next {
-    if view.followers().any(has_image) {
+    if view.supervisors().any(has_image) {
         let assigned = view.fleet.assign_task(TaskKind::Load, &rows.versions.current, None, deploy.id);
         Next::Apply(Decision::order("load", rows, |it| {
             (it.step, it.assigned) = (StartStep::Load, Some(assigned))
         }))
-    } else if deploy.kind == DeployKind::Restart && view.followers().next().is_some() {
+    } else if deploy.kind == DeployKind::Restart && view.supervisors().next().is_some() {
         Next::Apply(Decision::Loaded { has_new_image: false })
     } else {
         without_change(deploy, view, began)
@@ -39,8 +39,8 @@ pub(super) fn begin(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_
 /// Returns what follows once all hosts have loaded the release.
 pub(super) fn after_load(deploy: &Deploy, view: &DeployView<'_>, assigned: &AssignedTask) -> Decision {
     let has_new =
-        |it: &Follower| it.task(assigned.task.id).is_some_and(|task| task.state != TaskState::Unchanged);
-    let has_new_image = view.followers().any(|it| has_image(it) && has_new(it));
+        |it: &Supervisor| it.task(assigned.task.id).is_some_and(|task| task.state != TaskState::Unchanged);
+    let has_new_image = view.supervisors().any(|it| has_image(it) && has_new(it));
     // A return that is tried again finds the hosts that had failed recovered.
     let is_retry =
         deploy.undoes > 0 && deploy.release.image.is_some() && deploy.release.image == deploy.old_image;
@@ -91,7 +91,7 @@ fn without_change(deploy: &Deploy, view: &DeployView<'_>, began: Duration) -> Ne
 pub(super) fn lost_trial(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>) -> Option<String> {
     let is_open = deploy.is_renewal() && deploy.stage().phase != Phase::Steps;
     let id = rows.versions.orders.first.as_ref().filter(|id| is_open && view.fleet.is_gone(id))?;
-    let host = view.fleet.followers.get(id).map_or("the first host", |it| &it.report.host);
+    let host = view.fleet.supervisors.get(id).map_or("the first host", |it| &it.report.host);
     Some(format!(
         "the supervisor on {host} stopped or vanished during the trial, and reads the new variables when it starts again"
     ))
@@ -105,7 +105,7 @@ pub(super) fn widen(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_
     if !deploy.plan.stop_first {
         return Some(Decision::StartCopies(None));
     }
-    let awaited = view.present().filter(|host| host.is_awaited(deploy)).filter_map(|host| host.follower);
+    let awaited = view.present().filter(|host| host.is_awaited(deploy)).filter_map(|host| host.supervisor);
     match awaited.min_by_key(|it| (it.report.id != *first, it.turn())) {
         None => Some(Decision::StartCopies(None)),
         Some(next) if next.report.id == *first || Some(next.turn()) <= orders.turn => None,

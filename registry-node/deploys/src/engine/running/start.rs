@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use flux_input::command;
-use flux_records::follow::{CopyState, TaskKind, TaskState};
+use flux_records::supervision::{CopyState, TaskKind, TaskState};
 use registry_catalog::deploys::{AssignedTask, StartStep};
 
 use super::{
@@ -14,10 +14,10 @@ use crate::{
     barriers::Readiness,
     engine::{
         fleet::Fleet,
-        followers::Follower,
         hosts::{HostKey, HostView, any_healthy},
         record::{Deploy, HostState},
         sides::Side,
+        supervisors::Supervisor,
         transitions::ServiceDeploys,
     },
 };
@@ -49,7 +49,7 @@ pub(super) fn next(
         return prepare(rows, deploy, view, began);
     }
     if let Some(first) = &orders.first {
-        let host = view.hosts.get(&HostKey::Follower(first.clone())).filter(|host| !host.is_absent());
+        let host = view.hosts.get(&HostKey::Supervisor(first.clone())).filter(|host| !host.is_absent());
         let Some(status) = host.map(|host| host.status(deploy)) else {
             return Next::Apply(Decision::StopCopies);
         };
@@ -105,13 +105,18 @@ fn prepare(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, began:
     if deploy.is_renewal() && orders.step == StartStep::None {
         return renewal::begin(rows, deploy, view, began);
     }
-    let assign = |name, step, kind, follower: Option<&Follower>| {
-        let assigned = fleet.assign_task(kind, &deploy.to, follower, deploy.id);
+    let assign = |name, step, kind, supervisor: Option<&Supervisor>| {
+        let assigned = fleet.assign_task(kind, &deploy.to, supervisor, deploy.id);
         Next::Apply(Decision::order(name, rows, |it| (it.step, it.assigned) = (step, Some(assigned))))
     };
     if orders.step <= StartStep::Load && deploy.undoes == 0 && deploy.changes_code() {
-        if let Some(follower) = choose(deploy, view, |it| it.report.profile.before_deploy) {
-            return assign("before_deploy", StartStep::BeforeDeploy, TaskKind::BeforeDeploy, Some(follower));
+        if let Some(supervisor) = choose(deploy, view, |it| it.report.profile.before_deploy) {
+            return assign(
+                "before_deploy",
+                StartStep::BeforeDeploy,
+                TaskKind::BeforeDeploy,
+                Some(supervisor),
+            );
         }
         if let Some((host, _)) = fleet.missing().into_iter().find(|it| it.1.before_deploy && !it.1.fixed) {
             return Next::WaitFor(format!(
@@ -145,11 +150,12 @@ fn prepare(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, began:
             }));
         }
         StartStep::Stop => {
-            let has_copy = |it: &Follower| {
+            let has_copy = |it: &Supervisor| {
                 !it.awaits_first_start()
                     && it.report.copies.iter().any(|copy| copy.state != CopyState::Failed)
             };
-            let running = view.present().filter(|host| host.is_behind || host.follower.is_some_and(has_copy));
+            let running =
+                view.present().filter(|host| host.is_behind || host.supervisor.is_some_and(has_copy));
             if let Some(hosts) = name_hosts(running.map(|host| host.name)) {
                 return Next::WaitFor(format!("{} to stop on {hosts}", deploy.name(Side::Old)));
             }
@@ -158,14 +164,14 @@ fn prepare(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, began:
     Next::Apply(Decision::StartCopies((deploy.undoes == 0).then(|| first.report.id.clone())))
 }
 
-/// Chooses a follower to go first. It can compare the releases if it has a working old copy, or has noted that copy's
+/// Chooses a supervisor to go first. It can compare the releases if it has a working old copy, or has noted that copy's
 /// responses in a task before it stopped.
 fn choose<'a>(
     deploy: &Deploy,
     view: &DeployView<'a>,
-    fits: impl Fn(&Follower) -> bool,
-) -> Option<&'a Follower> {
-    let rank = |host: &HostView<'a>, it: &Follower| {
+    fits: impl Fn(&Supervisor) -> bool,
+) -> Option<&'a Supervisor> {
+    let rank = |host: &HostView<'a>, it: &Supervisor| {
         let has_nothing_new = deploy.has_new_image && it.has_task(TaskState::Unchanged);
         let lacks_old = it.copy_of(deploy, Side::Old, CopyState::Ready).is_none();
         let lacks_baseline = deploy.stops_all_first() && lacks_old && it.report.state.task.is_none();
@@ -179,8 +185,8 @@ fn choose<'a>(
             host.name,
         )
     };
-    let fitting = view.present().filter_map(|host| Some((host, host.follower.filter(|it| fits(it))?)));
-    fitting.min_by_key(|(host, follower)| rank(host, follower)).map(|it| it.1)
+    let fitting = view.present().filter_map(|host| Some((host, host.supervisor.filter(|it| fits(it))?)));
+    fitting.min_by_key(|(host, supervisor)| rank(host, supervisor)).map(|it| it.1)
 }
 
 /// Returns the state of `--before-deploy`.
@@ -190,8 +196,8 @@ fn command_progress(fleet: Fleet<'_>, assigned: &AssignedTask) -> TaskProgress {
         (TaskState::Done | TaskState::Unchanged, _) => TaskProgress::Done,
         (TaskState::Failed, detail) => TaskProgress::Failed(format!("{host}: {detail}")),
         (TaskState::Running, _) if fleet.is_abandoned(assigned) => {
-            let follower = assigned.follower.as_ref().and_then(|id| fleet.followers.get(id));
-            TaskProgress::Failed(match follower.is_some_and(|it| it.report.leaving) {
+            let supervisor = assigned.supervisor.as_ref().and_then(|id| fleet.supervisors.get(id));
+            TaskProgress::Failed(match supervisor.is_some_and(|it| it.report.leaving) {
                 true => format!(
                     "the supervisor on {host} was stopped during --before-deploy; its log says how the command ended"
                 ),
@@ -208,13 +214,13 @@ fn command_progress(fleet: Fleet<'_>, assigned: &AssignedTask) -> TaskProgress {
 fn preparation_progress(deploy: &Deploy, view: &DeployView<'_>, assigned: &AssignedTask) -> TaskProgress {
     let (mut failure, mut pending, mut able) = (None, Vec::new(), 0_u32);
     let fleet = view.fleet;
-    for follower in view.followers().filter(|it| it.report.seq > 0) {
-        let host = follower.report.host.as_str();
-        match follower.task(assigned.task.id).filter(|it| it.state != TaskState::Running) {
+    for supervisor in view.supervisors().filter(|it| it.report.seq > 0) {
+        let host = supervisor.report.host.as_str();
+        match supervisor.task(assigned.task.id).filter(|it| it.state != TaskState::Running) {
             Some(task) if task.state == TaskState::Failed => {
                 failure = Some(format!("{host}: {}", task.detail))
             }
-            Some(_) => able = able.saturating_add(follower.wanted_copies()),
+            Some(_) => able = able.saturating_add(supervisor.wanted_copies()),
             None => pending.push(host),
         }
     }
@@ -234,7 +240,7 @@ fn preparation_progress(deploy: &Deploy, view: &DeployView<'_>, assigned: &Assig
 fn shortage(deploy: &Deploy, view: &DeployView<'_>) -> Option<String> {
     let (fleet, to) = (view.fleet, deploy.name(Side::New));
     let ready = view.present().flat_map(|host| &host.new).filter(|it| **it == Readiness::Ready).count();
-    let before = |host: &HostView<'_>| match host.follower {
+    let before = |host: &HostView<'_>| match host.supervisor {
         // The old copies are gone. A host that has failed would have had its full number.
         Some(it) if deploy.plan.stop_first && host.failure(deploy).is_some() => it.wanted_copies() as usize,
         _ if deploy.plan.stop_first => host.new.len(),
@@ -243,7 +249,7 @@ fn shortage(deploy: &Deploy, view: &DeployView<'_>) -> Option<String> {
     let old: usize = view.present().map(before).sum();
     match old.min(fleet.catalog.settings().min_ready(fleet.service) as usize).max(1) {
         needed if ready >= needed => None,
-        1 if view.present().all(|host| host.follower.is_none() && host.new.is_empty()) => {
+        1 if view.present().all(|host| host.supervisor.is_none() && host.new.is_empty()) => {
             Some(match name_hosts(fleet.missing().into_iter().map(|it| it.0)) {
                 Some(hosts) => format!("a host to run {to}: no supervisor reports from {hosts}"),
                 None => format!("an instance of {to} to register: no host runs `registryctl run --follow`"),

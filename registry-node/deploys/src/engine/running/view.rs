@@ -6,9 +6,9 @@ use registry_catalog::deploys::ServiceOrders;
 
 use crate::engine::{
     fleet::Fleet,
-    followers::Follower,
     hosts::{HostView, Hosts},
     record::Deploy,
+    supervisors::Supervisor,
     transitions::ServiceDeploys,
 };
 
@@ -33,9 +33,9 @@ impl<'a> DeployView<'a> {
         self.hosts.values().filter(|host| !host.is_absent())
     }
 
-    /// Iterates over their followers.
-    pub fn followers(&self) -> impl Iterator<Item = &'a Follower> + use<'a> {
-        self.present().filter_map(|host| host.follower)
+    /// Iterates over their supervisors.
+    pub fn supervisors(&self) -> impl Iterator<Item = &'a Supervisor> + use<'a> {
+        self.present().filter_map(|host| host.supervisor)
     }
 }
 
@@ -60,7 +60,7 @@ impl Next {
 
 /// The next transition.
 pub(super) enum Decision {
-    /// Tell this follower, or all, to start the new version.
+    /// Tell this supervisor, or all, to start the new version.
     StartCopies(Option<String>),
     StopCopies,
     /// Change what the hosts are told. The text names the transition.

@@ -1,6 +1,6 @@
 //! Deploys while balancers are lost, or serve expired instances.
 
-use flux_records::{ExpiredInstance, follow::Profile};
+use flux_records::{ExpiredInstance, supervision::Profile};
 
 use super::{
     orders::{ROLL_BACK, deploy, restart},

@@ -1,6 +1,6 @@
 //! Deploys, restarts and placements with hosts that take orders.
 
-use flux_records::{Pause, follow::Profile};
+use flux_records::{Pause, supervision::Profile};
 use registry_catalog::{SettingsChange, tables::RowWrite};
 
 use super::{supervisor::profile, *};

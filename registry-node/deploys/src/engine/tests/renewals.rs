@@ -1,7 +1,7 @@
 //! Restarts and deploys of a moved tag.
 
 use flux_plan::Cause;
-use flux_records::{Notice, PinnedImage, follow::Profile};
+use flux_records::{Notice, PinnedImage, supervision::Profile};
 use registry_catalog::{SettingsChange, tables::RowWrite};
 
 use super::{

@@ -145,7 +145,7 @@ fn an_unhealthy_copy_beside_a_healthy_one_is_a_failure_but_an_ejected_one_is_not
 }
 
 #[test]
-fn a_new_leader_restarts_the_hold_and_waits_for_the_followers_that_it_has_not_heard() {
+fn a_new_leader_restarts_the_hold_and_waits_for_the_supervisors_that_it_has_not_heard() {
     let mut world = deploying(&["a", "b"], DeployPlan { hold_ms: 3_000, ..plan() });
     world.reach(Phase::Steps, 10);
     world.pass(2 * SECOND);
@@ -289,7 +289,7 @@ fn the_end_waits_for_a_third_version_to_stop_and_names_a_host_that_cannot_run_th
                 CopyReport::new(version, state).detail("exited with 3")
             };
             let (id, host, copies) = ("b".to_owned(), "b".to_owned(), copies.iter().map(copy).collect());
-            let report = FollowerReport {
+            let report = SupervisorReport {
                 id,
                 host,
                 seq: world.seq,

@@ -3,7 +3,7 @@
 use flux_plan::{self as plan, Action, Failure, Settings, Work};
 use flux_records::{
     GENERATION_KEY, PinnedImage,
-    follow::{Profile, Report},
+    supervision::{Profile, SupervisorState},
 };
 
 use super::*;
@@ -82,8 +82,9 @@ impl World {
         let host = self.supervisors.remove(name).unwrap();
         host.versions.keys().for_each(|id| self.deregister(&format!("{name}-{id}")));
         let (assignment, profile) = (self.assignment(&host.id).unwrap(), host.plan.profile().clone());
-        let report = FollowerReport::new(&host.id, name, self.seq, &assignment, profile, Report::default());
-        self.hear(&FollowerReport { leaving: true, gave_up, ..report });
+        let report =
+            SupervisorReport::new(&host.id, name, self.seq, &assignment, profile, SupervisorState::default());
+        self.hear(&SupervisorReport { leaving: true, gave_up, ..report });
         self.tick();
     }
 
@@ -98,7 +99,7 @@ impl World {
             }
             let (acted_on, profile) = (assignment.unwrap_or_default(), host.plan.profile().clone());
             let report = host.plan.report();
-            self.hear(&FollowerReport::new(&host.id, name, self.seq, &acted_on, profile, report));
+            self.hear(&SupervisorReport::new(&host.id, name, self.seq, &acted_on, profile, report));
         }
         self.supervisors = all;
         let is_paused = self.catalog.table(Table::Pauses).get("web").is_some();
@@ -169,8 +170,8 @@ impl World {
             (spec.version, spec.status) = (host.versions[&id].as_str().into(), self.status);
             let generation =
                 if let Action::Start(start) = &action { start.generation } else { 0 }.to_string();
-            let follower = (!host.plan.profile().fixed).then_some((FOLLOWER_KEY, host.id.as_str()));
-            spec.metadata = follower.into_iter().chain([(GENERATION_KEY, &*generation)]).collect();
+            let supervisor = (!host.plan.profile().fixed).then_some((SUPERVISOR_ID_KEY, host.id.as_str()));
+            spec.metadata = supervisor.into_iter().chain([(GENERATION_KEY, &*generation)]).collect();
             if !host.plan.profile().worker {
                 self.apply(Command::Register { spec: spec.into(), expected: None });
             }

@@ -54,7 +54,7 @@ fn without_instances_only_the_version_is_recorded() {
 }
 
 #[test]
-fn a_follower_without_an_instance_gets_a_real_deploy() {
+fn a_supervisor_without_an_instance_gets_a_real_deploy() {
     let mut world = World::new(&["a"]);
     promoted(&mut world, "v2");
     world.deregister("a-v2");
@@ -65,7 +65,7 @@ fn a_follower_without_an_instance_gets_a_real_deploy() {
 }
 
 #[test]
-fn followers_are_not_given_a_version_that_is_no_label() {
+fn supervisors_are_not_given_a_version_that_is_no_label() {
     let mut world = World::new(&[]);
     world.register("x", "1.4.2+build5");
     world.deploy("v2", plan()).unwrap();

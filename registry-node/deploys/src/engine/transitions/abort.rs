@@ -1,6 +1,6 @@
 //! Stops a `--before-deploy` that does not end.
 
-use flux_records::follow::{TaskKind, TaskState};
+use flux_records::supervision::{TaskKind, TaskState};
 use registry_catalog::Provenance;
 use serde::{Deserialize, Serialize};
 

@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use flux_records::{follow::Checks, standby};
+use flux_records::{standby, supervision::Checks};
 use registry_catalog::Record;
 
 use crate::engine::{
     fleet::Fleet,
-    followers::FOLLOWER_KEY,
     record::{DURATION_MAX, Deploy, DeployPlan},
+    supervisors::SUPERVISOR_ID_KEY,
 };
 
 /// Adapts the deploy of a new version, or refuses it.
@@ -26,7 +26,7 @@ pub(super) fn fit(deploy: &mut Deploy, fleet: Fleet<'_>) -> Result<(), String> {
         let why = if plan.stop_first { "--stop-first stops it" } else { "a worker would keep taking jobs" };
         return Err(format!("the old version of {service} cannot stay, because {why}: leave out --standby"));
     }
-    deploy.flag_for_requests(fleet).or_else(|| deploy.flag_for_followers(fleet)).map_or(Ok(()), Err)?;
+    deploy.flag_for_requests(fleet).or_else(|| deploy.flag_for_supervisors(fleet)).map_or(Ok(()), Err)?;
     let plan = &mut deploy.plan;
     if deploy.from.is_empty() {
         // There is nothing to compare with, to stop or to return to.
@@ -56,8 +56,8 @@ impl Deploy {
         let of_shares = self.flag_for_shares().map(|flag| {
             format!("{flag} needs a new version, because the balancers tell copies apart by it: push a new tag, or leave out the flag")
         });
-        let of_followers = || self.flag_for_followers(fleet).filter(|_| self.stops_all_first());
-        of_shares.or_else(|| self.flag_for_requests(fleet)).or_else(of_followers)
+        let of_supervisors = || self.flag_for_supervisors(fleet).filter(|_| self.stops_all_first());
+        of_shares.or_else(|| self.flag_for_requests(fleet)).or_else(of_supervisors)
     }
 
     fn flag_for_shares(&self) -> Option<&'static str> {
@@ -74,15 +74,15 @@ impl Deploy {
         })
     }
 
-    fn flag_for_followers(&self, fleet: Fleet<'_>) -> Option<String> {
+    fn flag_for_supervisors(&self, fleet: Fleet<'_>) -> Option<String> {
         let is_foreign = |record: &&Arc<Record>| {
             let is_fixed = || fleet.present().any(|it| self.concerns(it) && it.owns(record));
             record.spec.version == self.from
-                && record.spec.metadata.get(FOLLOWER_KEY).is_none()
+                && record.spec.metadata.get(SUPERVISOR_ID_KEY).is_none()
                 && !is_fixed()
         };
-        let needs_followers = self.plan.stop_first || (self.has_paths() && fleet.profiles().is_empty());
-        let record = fleet.catalog.members(fleet.service).filter(|_| needs_followers).find(is_foreign)?;
+        let needs_supervisors = self.plan.stop_first || (self.has_paths() && fleet.profiles().is_empty());
+        let record = fleet.catalog.members(fleet.service).filter(|_| needs_supervisors).find(is_foreign)?;
         let (id, flag) = (&record.spec.id, if self.plan.stop_first { "--stop-first" } else { "--check" });
         Some(format!("{flag} does not reach instance {id}: run it with `registryctl run --follow`"))
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use flux_input::command;
-use flux_records::follow::TaskKind;
+use flux_records::supervision::TaskKind;
 use registry_catalog::{
     Catalog, Provenance, Status,
     deploys::{DeployOutcome, Phase, Versions},
@@ -12,8 +12,8 @@ use registry_catalog::{
 use super::{ServiceDeploys, flags::fit, stage};
 use crate::engine::{
     fleet::Fleet,
-    followers::FOLLOWER_KEY,
     record::{Deploy, DeployKind, DeployPlan, HISTORY_MAX, clip},
+    supervisors::SUPERVISOR_ID_KEY,
 };
 
 /// The maximum number of losing versions that may still have instances when a deploy starts.
@@ -214,8 +214,8 @@ impl ServiceDeploys {
                 ));
             }
             if losers.iter().all(|(loser, _)| loser != version) {
-                // A follower that has missed a deploy keeps its copy until it can run the recorded version.
-                let follows = record.spec.metadata.get(FOLLOWER_KEY).is_some() && !current.is_empty();
+                // A supervisor that has missed a deploy keeps its copy until it can run the recorded version.
+                let follows = record.spec.metadata.get(SUPERVISOR_ID_KEY).is_some() && !current.is_empty();
                 versions.insert(if follows { current.as_str() } else { version });
             }
         }

@@ -147,7 +147,7 @@ impl ServiceDeploys {
         if self.deploys.iter().any(|later| later.id > undone.id && later.kind == DeployKind::Version) {
             return Err(self.superseded(undone));
         }
-        // Copies that drain or are on standby have no share, so the followers can take them back without a barrier.
+        // Copies that drain or are on standby have no share, so the supervisors can take them back without a barrier.
         let mut has_copies = self.versions.orders.standby() == Some(version);
         if self.running().is_some_and(|running| running.outcome == Some(DeployOutcome::Promoted)) {
             has_copies |= self.latest().from == version;

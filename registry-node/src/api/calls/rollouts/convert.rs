@@ -1,6 +1,6 @@
 //! Conversions between the messages of the `Rollouts` service and the catalog's types.
 
-use flux_records::follow::Checks;
+use flux_records::supervision::Checks;
 use proto::registry::v1 as pb;
 use registry_catalog::{Invalid, ServiceName};
 use registry_deploys::engine::{

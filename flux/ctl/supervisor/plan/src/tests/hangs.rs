@@ -1,4 +1,4 @@
-use flux_records::follow::HealthReport;
+use flux_records::supervision::HealthReport;
 
 use super::*;
 use crate::hangs::{ATTEMPT_PAUSES, SUBSTITUTE_HOLD};

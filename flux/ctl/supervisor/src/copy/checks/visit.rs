@@ -3,7 +3,7 @@
 use std::fmt;
 
 use flux_probe::Form;
-use flux_records::follow::{Checks, ENTRIES_MAX};
+use flux_records::supervision::{Checks, ENTRIES_MAX};
 
 use crate::copy::health::Route;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use flux_plan::Health;
 use flux_probe::{Failure, FormSearch, Probe};
-use flux_records::follow::HealthReport;
+use flux_records::supervision::HealthReport;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use tokio::time::{Instant, sleep, sleep_until};
 

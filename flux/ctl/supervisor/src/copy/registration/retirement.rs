@@ -6,8 +6,8 @@ use flux_client::internal::{lengthen, response_timeout, retire};
 use flux_client::{BarrierOutcome, BarrierReport, Code};
 use flux_plan::Dismissal;
 use flux_records::deadline::DrainDeadline;
-use flux_records::follow::JOB_TIME_MAX;
 use flux_records::released_texts::StoppedBalancer;
+use flux_records::supervision::JOB_TIME_MAX;
 use flux_session::output::caveats;
 use tokio::time::{sleep, timeout};
 

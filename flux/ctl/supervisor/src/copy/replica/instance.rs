@@ -1,6 +1,6 @@
 //! Chooses the address of a new copy, and describes its instance.
 
-use flux_client::{FOLLOWER_KEY, Instance, TTL_DEFAULT};
+use flux_client::{Instance, SUPERVISOR_ID_KEY, TTL_DEFAULT};
 use flux_records::internal::ROUTED_KEY;
 use flux_session::CliError;
 use flux_session::flags::instance::mark_supervised;
@@ -29,7 +29,7 @@ pub(super) async fn next_instance(
     };
     let mut instance = launch.flags.record(Some(&host), port, TTL_DEFAULT)?;
     instance.version = version;
-    instance.metadata.extend(launch.follower.clone().map(|id| (FOLLOWER_KEY.to_owned(), id)));
+    instance.metadata.extend(launch.supervisor_id.clone().map(|id| (SUPERVISOR_ID_KEY.to_owned(), id)));
     if !launch.flags.routes.is_empty() {
         instance.metadata.insert(ROUTED_KEY.to_owned(), "true".to_owned());
     }

@@ -1,6 +1,6 @@
 //! Leaves a hung copy running after its drain. It may only be busy with work that no request waits for, such as an import.
 
-use flux_records::follow::JOB_TIME_MAX;
+use flux_records::supervision::JOB_TIME_MAX;
 use nix::unistd::Pid;
 use tokio::sync::mpsc::UnboundedReceiver;
 use tokio::time::{Instant, sleep_until};

@@ -5,7 +5,7 @@ mod convert;
 use std::sync::Arc;
 use std::time::Duration;
 
-use flux_records::follow::{Assignment, CopyReport, Profile, Report, TEXT_BYTES_MAX};
+use flux_records::supervision::{Assignment, CopyReport, Profile, SupervisorState, TEXT_BYTES_MAX};
 use proto::registry::v1 as wire;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -16,8 +16,8 @@ use crate::Error;
 use crate::backoff::{retry_pause, retry_timeout};
 use crate::failover::Dispatcher;
 
-/// The metadata key under which each instance of a follower has [`Follower::id`].
-pub const FOLLOWER_KEY: &str = flux_records::FOLLOWER_KEY;
+/// The metadata key under which each instance of a supervisor has [`Supervision::id`].
+pub const SUPERVISOR_ID_KEY: &str = flux_records::SUPERVISOR_ID_KEY;
 
 /// The timeout of a call, beyond the time that the leader holds it. The leader waits for several such calls.
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,30 +25,32 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 const CALL_GAP: Duration = Duration::from_millis(100);
 /// The interval after an error that a retry is unlikely to fix.
 const ERROR_GAP: Duration = Duration::from_secs(2);
-/// A process that runs the versions that deploys ask for. Drop it to stop following. It is not part of the stable API.
+
+/// A supervisor's exchange with the registry, which names the versions to run. Drop it to end the exchange. It is not part
+/// of the stable API.
 ///
 /// Run [`Assignment::version`], and then the candidate. Once a copy of the former is ready, drain and stop the copies of
-/// all other versions. Register each copy with its version, and with [`Follower::id`] under [`FOLLOWER_KEY`].
+/// all other versions. Register each copy with its version, and with [`Supervision::id`] under [`SUPERVISOR_ID_KEY`].
 #[doc(hidden)]
 #[derive(Debug)]
-pub struct Follower {
+pub struct Supervision {
     id: String,
     report: watch::Sender<wire::FollowRequest>,
     assignment: watch::Receiver<Option<Assignment>>,
     error: watch::Receiver<Option<Error>>,
-    /// Cancelled once the registry knows that the follower is leaving.
+    /// Cancelled once the registry knows that the supervisor is leaving.
     left: CancellationToken,
     _task: AbortOnDropHandle<()>,
 }
 
-impl Follower {
+impl Supervision {
     pub(crate) fn begin(
         dispatcher: Arc<Dispatcher>,
         service: &str,
         host: &str,
         profile: Profile,
-    ) -> Follower {
-        Follower::resume(dispatcher, service, host, profile, format!("{:016x}", fastrand::u64(..)), 0)
+    ) -> Supervision {
+        Supervision::resume(dispatcher, service, host, profile, format!("{:016x}", fastrand::u64(..)), 0)
     }
 
     /// Follows as `id`. The calls of a higher `generation` overtake those of a lower one.
@@ -59,7 +61,7 @@ impl Follower {
         profile: Profile,
         id: String,
         generation: u32,
-    ) -> Follower {
+    ) -> Supervision {
         dispatcher.start_member_refresh();
         let request = wire::FollowRequest {
             seq: u64::from(generation) << 40,
@@ -73,10 +75,10 @@ impl Follower {
         let ((assignments, assignment), (errors, error)) = (watch::channel(None), watch::channel(None));
         let left = CancellationToken::new();
         let task = tokio::spawn(follow(dispatcher, reports, assignments, errors, left.clone()));
-        Follower { id, report, assignment, error, left, _task: AbortOnDropHandle::new(task) }
+        Supervision { id, report, assignment, error, left, _task: AbortOnDropHandle::new(task) }
     }
 
-    /// Returns the id, which is unique to this follower.
+    /// Returns the id, which is unique to this supervisor.
     pub fn id(&self) -> &str {
         &self.id
     }
@@ -99,12 +101,12 @@ impl Follower {
         }
     }
 
-    /// Returns why the last call failed, if it did. The follower keeps trying.
+    /// Returns why the last call failed, if it did. The supervisor keeps trying.
     pub fn error(&self) -> Option<Error> {
         self.error.borrow().clone()
     }
 
-    /// Returns a receiver of [`Follower::error`] that changes after each call.
+    /// Returns a receiver of [`Supervision::error`] that changes after each call.
     pub fn calls(&self) -> watch::Receiver<Option<Error>> {
         self.error.clone()
     }
@@ -112,11 +114,11 @@ impl Follower {
     /// Reports all copies. Call it after each change of a copy and each new assignment: it also promises that no version
     /// will be started for an assignment before `acted_on`. Does not wait.
     pub fn report(&self, acted_on: &Assignment, copies: Vec<CopyReport>) {
-        self.report_state(acted_on, Report { copies, ..Report::default() });
+        self.report_state(acted_on, SupervisorState { copies, ..SupervisorState::default() });
     }
 
-    /// Like [`Follower::report`], with all that a supervisor reports.
-    pub fn report_state(&self, acted_on: &Assignment, report: Report) {
+    /// Like [`Supervision::report`], with all that a supervisor reports.
+    pub fn report_state(&self, acted_on: &Assignment, report: SupervisorState) {
         self.change(|request| {
             (request.revision, request.deploy_id) = (acted_on.revision, acted_on.deploy_id);
             convert::set_report(request, report);
@@ -142,12 +144,12 @@ impl Follower {
         self.report.send_modify(|request| request.leaving = true);
     }
 
-    /// Like [`Follower::leave`], if nobody has asked for the stop. The registry then reports the host as missing.
+    /// Like [`Supervision::leave`], if nobody has asked for the stop. The registry then reports the host as missing.
     pub fn give_up(&self) {
         self.report.send_modify(|request| (request.leaving, request.gave_up) = (true, true));
     }
 
-    /// Waits, without a limit, until the registry has received [`Follower::leave`]. A follower that is dropped before
+    /// Waits, without a limit, until the registry has received [`Supervision::leave`]. A supervisor that is dropped before
     /// that seems to have vanished.
     pub async fn left(&self) {
         self.left.cancelled().await;

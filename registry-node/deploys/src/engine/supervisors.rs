@@ -1,33 +1,33 @@
 //! What the leader remembers of the reports of the `registryctl run` processes.
 //!
-//! Reports are not replicated. A new leader knows whom to expect, because each follower names itself in the metadata of
+//! Reports are not replicated. A new leader knows whom to expect, because each supervisor names itself in the metadata of
 //! its instances.
 
 use std::{collections::BTreeMap, time::Duration};
 
-pub use flux_records::follow::CopyState;
-use flux_records::follow::{Assignment, CopyReport, Profile, Report, TaskReport, TaskState};
+pub use flux_records::supervision::CopyState;
+use flux_records::supervision::{Assignment, CopyReport, Profile, SupervisorState, TaskReport, TaskState};
 use registry_catalog::Record;
 use serde::{Deserialize, Serialize};
 
-pub use flux_records::FOLLOWER_KEY;
-/// A follower has vanished after this much silence. It calls at least every two seconds, and fails over within four.
+pub use flux_records::SUPERVISOR_ID_KEY;
+/// A supervisor has vanished after this much silence. It calls at least every two seconds, and fails over within four.
 pub const VANISHED_AFTER: Duration = Duration::from_secs(8);
-/// How long a pause outlasts the silence of the follower that has asked for it. No request is held for longer.
+/// How long a pause outlasts the silence of the supervisor that has asked for it. No request is held for longer.
 const PAUSE_KEPT_FOR: Duration = Duration::from_secs(120);
-/// A failure counts once its follower is heard this much later. A host that dies fails requests too, but stays silent.
+/// A failure counts once its supervisor is heard this much later. A host that dies fails requests too, but stays silent.
 const SURVIVAL: Duration = Duration::from_millis(100);
 
-/// The complete state of a follower.
+/// The complete state of a supervisor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct FollowerReport {
+pub struct SupervisorReport {
     /// Unique to the process.
     pub id: String,
     /// The name shown to users.
     pub host: String,
-    /// Orders the follower's calls.
+    /// Orders the supervisor's calls.
     pub seq: u64,
-    /// The revision of the assignment that the follower has acted on.
+    /// The revision of the assignment that the supervisor has acted on.
     pub revision: u64,
     /// The deploy of that assignment.
     pub deploy_id: u64,
@@ -39,24 +39,24 @@ pub struct FollowerReport {
     pub gave_up: bool,
     /// How it runs the service.
     pub profile: Profile,
-    /// The rest of its state. It has no copies, because those are in [`FollowerReport::copies`].
-    pub state: Report,
+    /// The rest of its state. It has no copies, because those are in [`SupervisorReport::copies`].
+    pub state: SupervisorState,
     /// The name of its token, which the receiving node sets.
     pub owner: String,
 }
 
-impl FollowerReport {
-    /// Creates the report of a follower that is not leaving.
+impl SupervisorReport {
+    /// Creates the report of a supervisor that is not leaving.
     pub fn new(
         id: &str,
         host: &str,
         seq: u64,
         acted_on: &Assignment,
         profile: Profile,
-        state: Report,
-    ) -> FollowerReport {
+        state: SupervisorState,
+    ) -> SupervisorReport {
         let mut state = state.bounded();
-        FollowerReport {
+        SupervisorReport {
             id: id.to_owned(),
             host: host.to_owned(),
             seq,
@@ -65,35 +65,35 @@ impl FollowerReport {
             copies: std::mem::take(&mut state.copies),
             profile,
             state,
-            ..FollowerReport::default()
+            ..SupervisorReport::default()
         }
     }
 }
 
-/// A follower as the leader sees it. Times are those of the engine's clock.
+/// A supervisor as the leader sees it. Times are those of the engine's clock.
 #[derive(Clone, Debug)]
-pub(super) struct Follower {
-    /// Empty, apart from the host, until the follower has called.
-    pub report: FollowerReport,
+pub(super) struct Supervisor {
+    /// Empty, apart from the host, until the supervisor has called.
+    pub report: SupervisorReport,
     /// When the leader learnt of it, and when it last called.
     appeared: Duration,
     pub heard: Duration,
-    /// When the follower first reported the failures that it now reports.
+    /// When the supervisor first reported the failures that it now reports.
     failing_since: Duration,
 }
 
-/// The followers of one service, by id.
-pub(super) type Followers = BTreeMap<String, Follower>;
+/// The supervisors of one service, by id.
+pub(super) type Supervisors = BTreeMap<String, Supervisor>;
 
-impl Follower {
-    /// Creates a follower that has not called yet.
-    pub fn expected(host: &str, now: Duration) -> Follower {
-        let report = FollowerReport { host: host.to_owned(), ..FollowerReport::default() };
-        Follower { report, appeared: now, heard: now, failing_since: now }
+impl Supervisor {
+    /// Creates a supervisor that has not called yet.
+    pub fn expected(host: &str, now: Duration) -> Supervisor {
+        let report = SupervisorReport { host: host.to_owned(), ..SupervisorReport::default() };
+        Supervisor { report, appeared: now, heard: now, failing_since: now }
     }
 
     /// Stores a report, unless a later one has overtaken it.
-    pub fn hear(&mut self, report: &FollowerReport, now: Duration) {
+    pub fn hear(&mut self, report: &SupervisorReport, now: Duration) {
         if report.seq < self.report.seq {
             return;
         }
@@ -124,8 +124,8 @@ impl Follower {
         !self.report.leaving && self.silence(now) < PAUSE_KEPT_FOR
     }
 
-    /// Returns whether it has appeared on the host of `old` since the last report of that follower.
-    pub fn succeeds(&self, old: &Follower) -> bool {
+    /// Returns whether it has appeared on the host of `old` since the last report of that supervisor.
+    pub fn succeeds(&self, old: &Supervisor) -> bool {
         self.appeared > old.heard && self.report.host == old.report.host
     }
 
@@ -154,13 +154,13 @@ impl Follower {
 
     /// Returns whether an instance of the service is one of its copies.
     pub fn owns(&self, record: &Record) -> bool {
-        match record.spec.metadata.get(FOLLOWER_KEY) {
+        match record.spec.metadata.get(SUPERVISOR_ID_KEY) {
             Some(id) => id == self.report.id,
             None => self.report.profile.fixed && record.spec.address() == self.report.host,
         }
     }
 
-    /// Returns whether the follower was still at work after `time`.
+    /// Returns whether the supervisor was still at work after `time`.
     pub fn outlived(&self, time: Duration) -> bool {
         self.report.seq > 0 && !self.report.leaving && self.heard >= time + SURVIVAL
     }
@@ -176,17 +176,17 @@ impl Follower {
     }
 }
 
-/// Returns the followers that ended during a deploy and have a successor on their host.
-pub(super) fn restarted(followers: &Followers, deploy_id: u64, now: Duration) -> Vec<&Follower> {
-    let ended = followers.values().filter(|it| it.report.deploy_id == deploy_id && it.is_absent(now));
-    ended.filter(|old| followers.values().any(|new| new.succeeds(old))).collect()
+/// Returns the supervisors that ended during a deploy and have a successor on their host.
+pub(super) fn restarted(supervisors: &Supervisors, deploy_id: u64, now: Duration) -> Vec<&Supervisor> {
+    let ended = supervisors.values().filter(|it| it.report.deploy_id == deploy_id && it.is_absent(now));
+    ended.filter(|old| supervisors.values().any(|new| new.succeeds(old))).collect()
 }
 
 /// Returns the evidence if supervisors keep ending during a deploy, as they do when a release exhausts their host's
 /// memory. One restart may be a reboot, and one requested restart on each host an upgrade.
-pub(super) fn repeated_restarts(followers: &Followers, deploy_id: u64, now: Duration) -> Option<String> {
-    let ended = restarted(followers, deploy_id, now);
-    let has_crashed = |it: &Follower| !it.report.leaving || it.report.gave_up;
+pub(super) fn repeated_restarts(supervisors: &Supervisors, deploy_id: u64, now: Duration) -> Option<String> {
+    let ended = restarted(supervisors, deploy_id, now);
+    let has_crashed = |it: &Supervisor| !it.report.leaving || it.report.gave_up;
     ended.iter().enumerate().find_map(|(index, second)| {
         let host = &second.report.host;
         let mut earlier = ended[..index].iter();

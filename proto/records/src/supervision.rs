@@ -6,29 +6,29 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Digests, LostBalancers, PinnedImage, ReleaseId, json_only};
 
-/// The maximum number of entries in [`Report::copies`], and of [`Report::notes`].
+/// The maximum number of entries in [`SupervisorState::copies`], and of [`SupervisorState::notes`].
 pub const ENTRIES_MAX: usize = 8;
 /// The maximum length of a detail, a note and a check's path.
 pub const TEXT_BYTES_MAX: usize = 256;
-/// The period that [`Report::restarts`] covers.
+/// The period that [`SupervisorState::restarts`] covers.
 pub const RESTARTS_PERIOD: Duration = Duration::from_mins(10);
-/// The period that [`Report::hung_copies`] covers.
+/// The period that [`SupervisorState::hung_copies`] covers.
 pub const HANGS_PERIOD: Duration = Duration::from_hours(24);
 /// How long a worker or a hung copy may take to finish its job, unless a flag sets another time.
 pub const JOB_TIME_MAX: Duration = Duration::from_mins(10);
 /// How long a program that cannot run twice may take to save its data, unless a flag sets another time.
 pub const SAVE_TIME_MAX: Duration = Duration::from_secs(90);
-/// The limit of [`Report::health`]. A supervisor has up to 32 slots, each with up to four copies that are checked.
+/// The limit of [`SupervisorState::health`]. A supervisor has up to 32 slots, each with up to four copies that are checked.
 const HEALTH_ENTRIES_MAX: usize = 128;
-/// The limits of [`Report::output`].
+/// The limits of [`SupervisorState::output`].
 const OUTPUT_LINES_MAX: usize = 20;
 const OUTPUT_BYTES_MAX: usize = 8 << 10;
 
-/// What a follower must run.
+/// What a supervisor must run.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct Assignment {
-    /// The recorded version. If it is empty, none is recorded, and the follower keeps its own.
+    /// The recorded version. If it is empty, none is recorded, and the supervisor keeps its own.
     pub version: String,
     /// A version to run beside it.
     pub candidate: Option<String>,
@@ -45,13 +45,13 @@ pub struct Assignment {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Orders {
-    /// Work to do once, and to report in [`Report::task`].
+    /// Work to do once, and to report in [`SupervisorState::task`].
     pub task: Option<Task>,
     /// The first start must wait, because `--before-deploy` has not succeeded yet. A candidate does not wait.
     pub delays_start: bool,
     /// Only the candidate may run, because the deploy stops the old version first.
     pub stops_old: bool,
-    /// The response to [`Report::wants_pause`]: the balancers hold the requests, or other hosts serve them.
+    /// The response to [`SupervisorState::wants_pause`]: the balancers hold the requests, or other hosts serve them.
     pub may_stop: bool,
     /// The candidate is an earlier version. Its remaining copies serve again, and it is neither pulled nor checked.
     pub is_rollback: bool,
@@ -67,7 +67,7 @@ pub struct Orders {
     pub keeps_copies: bool,
     /// The lost balancers, unless the running deploy ignores them.
     pub lost: Option<LostBalancers>,
-    /// The release that goes with the recorded version. A follower whose copies are of an earlier one replaces them.
+    /// The release that goes with the recorded version. A supervisor whose copies are of an earlier one replaces them.
     pub recorded: ReleaseId,
     /// The release of the running deploy. Its generation is 0 unless that is a renewal.
     pub next: Option<ReleaseId>,
@@ -182,7 +182,7 @@ pub struct Profile {
 /// The state of a supervisor.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Report {
+pub struct SupervisorState {
     /// Its copies, and its failures to run a version.
     pub copies: Vec<CopyReport>,
     /// Whether it has ever started a copy other than a candidate, or kept a candidate.
@@ -225,9 +225,9 @@ pub struct HealthReport {
     pub failure: Option<String>,
 }
 
-impl Report {
+impl SupervisorState {
     /// Merges the copies that have the same release and state, and applies the limits.
-    pub fn bounded(mut self) -> Report {
+    pub fn bounded(mut self) -> SupervisorState {
         let mut merged = Vec::<CopyReport>::new();
         for copy in self.copies {
             let key = (&copy.version, copy.generation, copy.state);
@@ -285,7 +285,7 @@ pub enum TaskState {
     Failed,
 }
 
-/// The state of one copy of a follower's program. A copy that has stopped is left out of the report.
+/// The state of one copy of a supervisor's program. A copy that has stopped is left out of the report.
 // Nodes send each other a variant's position, so a new one goes at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
@@ -302,7 +302,7 @@ pub enum CopyState {
     Kept,
 }
 
-/// One copy of a follower's program.
+/// One copy of a supervisor's program.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub struct CopyReport {

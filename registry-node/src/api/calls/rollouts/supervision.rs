@@ -2,16 +2,16 @@
 
 use flux_records::{
     PinnedImage, ReleaseId,
-    follow::{
-        Assignment, CopyReport, CopyState, ENTRIES_MAX, HealthReport, Orders, Profile, Report, Task,
+    supervision::{
+        Assignment, CopyReport, CopyState, ENTRIES_MAX, HealthReport, Orders, Profile, SupervisorState, Task,
         TaskKind, TaskReport, TaskState,
     },
 };
 use proto::registry::v1 as pb;
 use registry_catalog::{Invalid, check_label};
-use registry_deploys::engine::FollowerReport;
+use registry_deploys::engine::SupervisorReport;
 
-pub(super) fn report(request: pb::FollowRequest) -> Result<FollowerReport, Invalid> {
+pub(super) fn report(request: pb::FollowRequest) -> Result<SupervisorReport, Invalid> {
     let pb::FollowRequest { id, host, copies, has_started, wants_pause, notes, output, can_keep, .. } =
         request;
     if copies.len() > ENTRIES_MAX {
@@ -24,7 +24,7 @@ pub(super) fn report(request: pb::FollowRequest) -> Result<FollowerReport, Inval
     let task = request.task.map(task_report).transpose()?;
     let [image, next_image] = [&request.image, &request.next_image].map(|text| PinnedImage::parse(text));
     let (can_renew, restarts) = (request.can_renew, request.restarts);
-    let state = Report {
+    let state = SupervisorState {
         copies,
         has_started,
         task,
@@ -49,8 +49,8 @@ pub(super) fn report(request: pb::FollowRequest) -> Result<FollowerReport, Inval
     (acted_on.revision, acted_on.deploy_id) = (request.revision, request.deploy_id);
     let (host, profile) =
         (if host.is_empty() { &id } else { &host }, profile(request.profile.unwrap_or_default())?);
-    let report = FollowerReport::new(&id, host, request.seq.max(1), &acted_on, profile, state);
-    Ok(FollowerReport { leaving: request.leaving, gave_up: request.gave_up, ..report })
+    let report = SupervisorReport::new(&id, host, request.seq.max(1), &acted_on, profile, state);
+    Ok(SupervisorReport { leaving: request.leaving, gave_up: request.gave_up, ..report })
 }
 
 fn copy(from: pb::FollowerCopy) -> Result<CopyReport, Invalid> {

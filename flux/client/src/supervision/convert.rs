@@ -1,9 +1,9 @@
-//! Conversions of a follower's messages. Versions end up in a command line and paths in a request, so the registry is not
+//! Conversions of a supervisor's messages. Versions end up in a command line and paths in a request, so the registry is not
 //! trusted to have checked them.
 
-use flux_records::follow::{
-    Assignment, Checks, CopyReport, CopyState, HealthReport, Orders, Profile, Report, Task, TaskKind,
-    TaskReport, TaskState,
+use flux_records::supervision::{
+    Assignment, Checks, CopyReport, CopyState, HealthReport, Orders, Profile, SupervisorState, Task,
+    TaskKind, TaskReport, TaskState,
 };
 use flux_records::{LostBalancers, PinnedImage, ReleaseId, check_version};
 use proto::registry::v1 as wire;
@@ -18,8 +18,8 @@ pub(super) fn profile(from: Profile) -> wire::FollowerProfile {
     to
 }
 
-pub(super) fn set_report(to: &mut wire::FollowRequest, from: Report) {
-    let Report {
+pub(super) fn set_report(to: &mut wire::FollowRequest, from: SupervisorState) {
+    let SupervisorState {
         copies,
         has_started,
         task,
