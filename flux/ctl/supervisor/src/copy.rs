@@ -3,9 +3,9 @@
 pub(crate) mod checks;
 pub(crate) mod context;
 pub(crate) mod health;
+pub(crate) mod life_cycle;
 pub(crate) mod local;
 pub(crate) mod machine;
 pub(crate) mod registration;
-pub(crate) mod replica;
 pub(crate) mod running;
 pub(crate) mod work;

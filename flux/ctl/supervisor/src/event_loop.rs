@@ -4,9 +4,9 @@
 mod actions;
 pub(crate) mod control;
 pub(crate) mod handover;
-mod handovers;
 pub(crate) mod readiness;
 mod reloads;
+mod saved_state;
 pub(crate) mod startup;
 
 use std::collections::BTreeMap;
@@ -29,14 +29,14 @@ use tokio_util::sync::CancellationToken;
 
 use self::actions::{Handle, Loaded};
 use self::control::{Kind, Request};
-use self::handovers::Handover;
 use self::readiness::{Readiness, UnitStatus};
 use self::reloads::Reload;
+use self::saved_state::Handover;
 use self::startup::{first_version, refusal};
 use crate::capture;
 use crate::copy::context::{Context, Event};
+use crate::copy::life_cycle::Order;
 use crate::copy::machine::Machine;
-use crate::copy::replica::Order;
 use crate::process::family::Family;
 use crate::settings::flags::{COPIES_MAX, Run};
 use crate::settings::launch::Launch;
@@ -194,7 +194,7 @@ impl Supervisor<'_, '_> {
                 Some((id, event)) = events.recv() => self.handle(id, event),
                 assignment = self.supervision.next() => self.assign(assignment),
                 Some(()) = self.tasks.next() => {}
-                prepared = handovers::prepared(&mut self.handover) => self.hand_over(prepared, !requests.is_empty()),
+                prepared = saved_state::prepared(&mut self.handover) => self.hand_over(prepared, !requests.is_empty()),
                 Some(request) = requests.recv(), if takes_requests => match request.kind {
                     Kind::Reload => self.accept_reload(request),
                     Kind::Handover => self.accept_handover(request.reply),

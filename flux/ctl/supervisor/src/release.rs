@@ -166,7 +166,7 @@ impl Release {
         Ok(release)
     }
 
-    pub fn save(&self, is_wanted: bool, copies: Vec<inheritance::Replica>) -> inheritance::Release {
+    pub fn save(&self, is_wanted: bool, copies: Vec<inheritance::SavedCopy>) -> inheritance::Release {
         inheritance::Release {
             is_wanted,
             version: self.version.clone(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::rules;
-use super::truth::{Condition, RECONNECT_TIME, Replica, Site};
+use super::truth::{Condition, RECONNECT_TIME, ServiceCopy, Site};
 
 const POLL: Duration = Duration::from_millis(100);
 
@@ -24,20 +24,20 @@ const STOP_TIME: Duration = Duration::from_secs(7);
 const STREAM_TIME: Duration = Duration::from_secs(90);
 
 /// Sends a long response, during which `copy` responds to no one else. It does not recover afterwards.
-pub async fn stream(site: &Site, copy: &Replica) {
+pub async fn stream(site: &Site, copy: &ServiceCopy) {
     site.count("copies blocked by a stream");
     set_condition(site, copy, Condition::Hung);
     sleep(STREAM_TIME).await;
 }
 
 /// Waits until `copy` has none of the `conditions`, or has exited.
-pub async fn wait_while(copy: &Replica, conditions: &[Condition]) {
+pub async fn wait_while(copy: &ServiceCopy, conditions: &[Condition]) {
     while conditions.contains(&copy.condition.get()) && !copy.exited.is_cancelled() {
         sleep(POLL).await;
     }
 }
 
-fn set_condition(site: &Site, copy: &Replica, condition: Condition) {
+fn set_condition(site: &Site, copy: &ServiceCopy, condition: Condition) {
     if copy.exited.is_cancelled() {
         return;
     }
@@ -53,8 +53,8 @@ fn set_condition(site: &Site, copy: &Replica, condition: Condition) {
 }
 
 /// Returns the copies of the first service, which is never a worker.
-fn servers(site: &Site) -> Vec<Rc<Replica>> {
-    let is_server = |copy: &&Rc<Replica>| Rc::ptr_eq(&copy.unit.service, &site.services[0]);
+fn servers(site: &Site) -> Vec<Rc<ServiceCopy>> {
+    let is_server = |copy: &&Rc<ServiceCopy>| Rc::ptr_eq(&copy.unit.service, &site.services[0]);
     site.copies.borrow().iter().filter(is_server).cloned().collect()
 }
 
@@ -106,12 +106,12 @@ pub async fn judge_one(site: Rc<Site>) {
 }
 
 /// Unless the copy `stays_hung`, it recovers a while after its replacement.
-async fn check_replaced(site: &Site, copy: &Replica, stays_hung: bool) {
+async fn check_replaced(site: &Site, copy: &ServiceCopy, stays_hung: bool) {
     let violated = |what: &str| site.checker.violated(format!("Replaced: {} {what}", copy.id));
     let (began, stops_first) = (Instant::now(), copy.unit.service.stops_first);
     let has_substitute = || {
         let is_substitute =
-            |other: &Rc<Replica>| other.slot == copy.slot && other.id != copy.id && other.listens();
+            |other: &Rc<ServiceCopy>| other.slot == copy.slot && other.id != copy.id && other.listens();
         site.copies_of(&copy.unit).iter().any(is_substitute)
     };
     let is_replaced = || match stops_first {

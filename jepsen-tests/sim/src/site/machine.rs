@@ -14,7 +14,7 @@ use http::{HeaderMap, StatusCode};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::truth::{Condition, Listener, Replica, Site, Unit};
+use super::truth::{Condition, Listener, ServiceCopy, Site, Unit};
 use super::{hangs, rules};
 
 #[derive(Clone)]
@@ -32,9 +32,9 @@ impl SimMachine {
         self.site.copies.borrow().iter().all(|copy| copy.address != self.address(port))
     }
 
-    fn start_copy(&self, what: &Startable<'_>, slot: u32, instance: Option<&Instance>) -> Rc<Replica> {
+    fn start_copy(&self, what: &Startable<'_>, slot: u32, instance: Option<&Instance>) -> Rc<ServiceCopy> {
         let (site, now) = (&self.site, Instant::now());
-        let copy = Rc::new(Replica {
+        let copy = Rc::new(ServiceCopy {
             unit: self.unit.clone(),
             slot,
             id: what.name.to_owned(),
@@ -135,7 +135,7 @@ struct SimProgram {
 }
 
 enum Job {
-    Serve(Rc<Replica>),
+    Serve(Rc<ServiceCopy>),
     Migrate { version: String, end: Instant },
 }
 

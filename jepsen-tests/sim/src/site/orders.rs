@@ -8,7 +8,7 @@ use tokio::time::{Instant, sleep};
 
 use super::operator::ctl;
 use super::rules;
-use super::truth::{Order, Replica, Site};
+use super::truth::{Order, ServiceCopy, Site};
 
 /// The exit code of an order that has certainly changed nothing.
 const NOT_FOUND: u8 = 3;
@@ -42,8 +42,8 @@ pub async fn give(site: Rc<Site>) {
 }
 
 /// Waits until one of `copies` exits or is drained by its supervisor. An order is most easily lost at that time.
-async fn first_to_leave(site: &Site, copies: &[Rc<Replica>]) -> Option<Rc<Replica>> {
-    let leaves = |copy: &&Rc<Replica>| {
+async fn first_to_leave(site: &Site, copies: &[Rc<ServiceCopy>]) -> Option<Rc<ServiceCopy>> {
+    let leaves = |copy: &&Rc<ServiceCopy>| {
         copy.exited.is_cancelled()
             || copy.place().order.get() == Order::Up
                 && rules::own_status(site, copy) == Some(Status::Draining)
@@ -58,7 +58,7 @@ async fn first_to_leave(site: &Site, copies: &[Rc<Replica>]) -> Option<Rc<Replic
 }
 
 /// Gives the instance of `copy` a status, and notes what the operator can then rely on.
-pub async fn order(site: &Site, copy: &Replica, status: Status) {
+pub async fn order(site: &Site, copy: &ServiceCopy, status: Status) {
     let verb = match status {
         Status::Up => "up",
         Status::Draining => site.pick(&["drain", "drain --why shutting_down", "drain --wait --force"]),
@@ -100,7 +100,7 @@ pub async fn order(site: &Site, copy: &Replica, status: Status) {
 }
 
 /// Returns the copy that an order reaches instead of `copy`, because a release that stops first has reused the port.
-fn namesake_on_trial(site: &Site, copy: &Replica) -> Option<Rc<Replica>> {
+fn namesake_on_trial(site: &Site, copy: &ServiceCopy) -> Option<Rc<ServiceCopy>> {
     copy.unit.service.release.borrow().as_ref()?;
     site.copies_of(&copy.unit).into_iter().find(|other| other.id == copy.id && !other.is_established.get())
 }

@@ -10,7 +10,7 @@ use registry_catalog::{InstanceId, Phase, ServiceName};
 use tokio::time::Instant;
 
 use super::links::{LinkFault, Party};
-use super::truth::{FIRST_VERSION, Order, Proxy, RECONNECT_TIME, Replica, Service, Site, Unit};
+use super::truth::{FIRST_VERSION, Order, Proxy, RECONNECT_TIME, Service, ServiceCopy, Site, Unit};
 
 /// The default `--deadline`, which is also the longest that a drain waits for a silent party.
 const DEADLINE: Duration = Duration::from_secs(30);
@@ -25,10 +25,11 @@ const REACTION_TIME: Duration = Duration::from_secs(1);
 const START_TIME: Duration = Duration::from_secs(12);
 
 /// Alone: copies that must not overlap do not run at once on a host. Migrated: no copy starts before its migration.
-pub fn check_start(site: &Site, new: &Replica) {
+pub fn check_start(site: &Site, new: &ServiceCopy) {
     let service = &new.unit.service;
     let is_exclusive = service.exclusive_versions.borrow().contains(&new.version);
-    let number = |copy: &Replica| copy.version.trim_start_matches(char::is_alphabetic).parse::<u32>().ok();
+    let number =
+        |copy: &ServiceCopy| copy.version.trim_start_matches(char::is_alphabetic).parse::<u32>().ok();
     for old in site.copies_of(&new.unit) {
         let differs = old.version != new.version;
         if service.stops_first && (differs || old.slot == new.slot)
@@ -59,7 +60,7 @@ pub fn check_migration(site: &Site, service: &Service, version: &str) {
 }
 
 /// Drained: a supervisor stops no copy that a covered balancer can still pick, or at which it has a request.
-pub fn check_stop(site: &Site, copy: &Rc<Replica>) {
+pub fn check_stop(site: &Site, copy: &Rc<ServiceCopy>) {
     site.note(copy.unit.party, &format!("{} gets its stop signal", copy.id));
     check_recorded(site, copy);
     for proxy in site.proxies.iter().filter(|_| copy.listens() && !copy.address.is_empty()) {
@@ -83,7 +84,7 @@ pub fn check_stop(site: &Site, copy: &Rc<Replica>) {
 }
 
 /// Promoted: a slot keeps its old version until the new one is recorded, unless the deploy stops first.
-fn check_recorded(site: &Site, copy: &Rc<Replica>) {
+fn check_recorded(site: &Site, copy: &Rc<ServiceCopy>) {
     let service = &copy.unit.service;
     let name = ServiceName::new(service.name).expect("the name is valid");
     let versions = site.committed(|catalog| catalog.versions(&name));
@@ -104,12 +105,12 @@ fn check_recorded(site: &Site, copy: &Rc<Replica>) {
     }
 }
 
-fn is_on_trial(site: &Site, copy: &Rc<Replica>) -> bool {
-    let is_beside = |other: &Rc<Replica>| other.slot == copy.slot && !Rc::ptr_eq(other, copy);
+fn is_on_trial(site: &Site, copy: &Rc<ServiceCopy>) -> bool {
+    let is_beside = |other: &Rc<ServiceCopy>| other.slot == copy.slot && !Rc::ptr_eq(other, copy);
     !copy.is_established.get() && site.copies_of(&copy.unit).iter().any(is_beside)
 }
 
-pub fn can_pick(proxy: &Proxy, copy: &Replica) -> bool {
+pub fn can_pick(proxy: &Proxy, copy: &ServiceCopy) -> bool {
     let Some(table) = proxy.serving().map(|balancer| balancer.table()) else { return false };
     let name = copy.unit.service.name;
     let mut rotation = table.services.get(name).into_iter().flat_map(|pool| pool.rotation());
@@ -117,7 +118,7 @@ pub fn can_pick(proxy: &Proxy, copy: &Replica) -> bool {
         && rotation.any(|entry| *entry.endpoint.authority == copy.address && !entry.endpoint.is_closed())
 }
 
-fn is_covered(site: &Site, proxy: &Proxy, copy: &Rc<Replica>) -> bool {
+fn is_covered(site: &Site, proxy: &Proxy, copy: &Rc<ServiceCopy>) -> bool {
     let (unit, now) = (&copy.unit, Instant::now());
     if ![&site.registry_faults, &unit.faults, &proxy.faults].iter().any(|faults| faults.reaches(now)) {
         return true;
@@ -236,7 +237,7 @@ pub fn check_orders(site: &Site) {
 }
 
 /// Returns the status that the copy's record would have if its host were not drained.
-pub fn own_status(site: &Site, copy: &Replica) -> Option<Status> {
+pub fn own_status(site: &Site, copy: &ServiceCopy) -> Option<Status> {
     let own =
         site.committed(|catalog| catalog.get(&id(copy)).map(|record| catalog.own_status(&record.spec)))?;
     Some(match own {
@@ -246,13 +247,13 @@ pub fn own_status(site: &Site, copy: &Replica) -> Option<Status> {
     })
 }
 
-fn is_up(site: &Site, copy: &Replica) -> bool {
+fn is_up(site: &Site, copy: &ServiceCopy) -> bool {
     site.committed(|catalog| {
         catalog.get(&id(copy)).is_some_and(|record| record.spec.status == registry_catalog::Status::Up)
     })
 }
 
-fn id(copy: &Replica) -> InstanceId {
+fn id(copy: &ServiceCopy) -> InstanceId {
     InstanceId::new(copy.id.as_str()).expect("the supervisor has chosen it")
 }
 

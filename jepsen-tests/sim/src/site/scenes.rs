@@ -9,7 +9,7 @@ use registry_catalog::{Phase, ServiceName};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::links::LinkFault;
-use super::truth::{Order, RECONNECT_TIME, Release, Replica, Service, Site};
+use super::truth::{Order, RECONNECT_TIME, Release, Service, ServiceCopy, Site};
 use super::{operator, proxy, rules};
 use crate::cluster::Cluster;
 
@@ -239,7 +239,7 @@ pub async fn rewind_during_trial(cluster: &Cluster, site: &Site) {
         _ = operator::ctl(site, &deploy) => return,
         () = sleep(Duration::from_secs(40)) => {}
     }
-    let is_tried = |copy: &&Rc<Replica>| copy.version == "good901" && rules::can_pick(&balancer, copy);
+    let is_tried = |copy: &&Rc<ServiceCopy>| copy.version == "good901" && rules::can_pick(&balancer, copy);
     let tried = Vec::from_iter(site.copies.borrow().iter().filter(is_tried).cloned());
     if tried.is_empty() {
         return;

@@ -35,7 +35,7 @@ pub struct Site {
     pub units: Vec<Rc<Unit>>,
     pub proxies: Vec<Rc<Proxy>>,
     /// The copies that have not exited, oldest first.
-    pub copies: RefCell<Vec<Rc<Replica>>>,
+    pub copies: RefCell<Vec<Rc<ServiceCopy>>>,
     /// The copy at each `host:port`. The balancers' probes must be `Send`, so they get only this.
     pub listeners: Arc<Mutex<BTreeMap<String, Listener>>>,
     pub registry_faults: Disturbance,
@@ -143,7 +143,7 @@ pub enum Condition {
 }
 
 /// A copy of a service.
-pub struct Replica {
+pub struct ServiceCopy {
     pub unit: Rc<Unit>,
     pub slot: u32,
     /// The id of its instance, or the name of a worker.
@@ -288,11 +288,11 @@ impl Site {
     }
 
     /// Returns the copies of `unit`, oldest first.
-    pub fn copies_of(&self, unit: &Rc<Unit>) -> Vec<Rc<Replica>> {
+    pub fn copies_of(&self, unit: &Rc<Unit>) -> Vec<Rc<ServiceCopy>> {
         self.copies.borrow().iter().filter(|copy| Rc::ptr_eq(&copy.unit, unit)).cloned().collect()
     }
 
-    pub fn listener_at(&self, address: &str) -> Option<Rc<Replica>> {
+    pub fn listener_at(&self, address: &str) -> Option<Rc<ServiceCopy>> {
         self.copies.borrow().iter().find(|copy| copy.address == address && copy.listens()).cloned()
     }
 
@@ -303,12 +303,12 @@ impl Site {
         !of_programs.chain([&self.registry_faults]).any(|faults| faults.reaches(since))
     }
 
-    pub fn close_listener(&self, copy: &Replica) {
+    pub fn close_listener(&self, copy: &ServiceCopy) {
         self.listeners.lock().expect("mutex poisoned").remove(&copy.address);
     }
 
     /// Ends the process of `copy`, unless it has ended.
-    pub fn end(&self, copy: &Rc<Replica>) {
+    pub fn end(&self, copy: &Rc<ServiceCopy>) {
         if copy.exited.is_cancelled() {
             return;
         }
@@ -328,7 +328,7 @@ impl Unit {
     }
 }
 
-impl Replica {
+impl ServiceCopy {
     pub fn place(&self) -> &Slot {
         &self.unit.slots[self.slot as usize]
     }

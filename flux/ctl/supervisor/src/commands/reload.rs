@@ -11,7 +11,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use tokio::time::timeout;
 
-use crate::event_loop::control::{self, Order};
+use crate::event_loop::control::{self, Replacement};
 use crate::settings::launch::working_directory;
 use crate::system::processes::Process;
 
@@ -36,7 +36,7 @@ pub struct Reload {
 
 pub(crate) async fn reload(session: &Session<'_>, what: &Reload) -> Result<(), CliError> {
     let pid = what.pid;
-    let order = (!what.arguments.is_empty()).then(|| Order {
+    let order = (!what.arguments.is_empty()).then(|| Replacement {
         arguments: what.arguments.clone(),
         directory: working_directory().map(Into::into),
         environment: std::env::vars_os().collect(),
@@ -80,7 +80,7 @@ pub(crate) async fn reload(session: &Session<'_>, what: &Reload) -> Result<(), C
 async fn call(
     session: &Session<'_>,
     pid: u32,
-    order: Option<Order>,
+    order: Option<Replacement>,
 ) -> std::io::Result<Result<String, String>> {
     let mut call = Box::pin(control::call(pid, order));
     if let Ok(result) = timeout(EXPLAIN_AFTER, &mut call).await {

@@ -117,7 +117,7 @@ impl Running {
     pub fn adopt(
         family: &Rc<Family>,
         release: &Release,
-        saved: &inheritance::Replica,
+        saved: &inheritance::SavedCopy,
     ) -> io::Result<Running> {
         let container = release.image.as_ref().zip(saved.container.as_ref());
         let container = container.map(|(image, saved)| Container::adopt(image, saved)).transpose()?;

@@ -16,8 +16,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use super::Supervisor;
 use crate::copy::checks::{Old, PAGE_TIMEOUT};
 use crate::copy::context::{Context, Event, Identity};
+use crate::copy::life_cycle::{CopyTask, Order};
 use crate::copy::registration::Drain;
-use crate::copy::replica::{Order, Replica};
 use crate::copy::work;
 use crate::release::{Occasion, Release};
 use crate::state::slot::Slot;
@@ -114,8 +114,8 @@ impl<'a, 's> Supervisor<'a, 's> {
                             .session
                             .log("warning: a copy seems to hang, so a substitute starts beside it");
                     }
-                    let (replica, orders) = self.add_copy(start);
-                    self.tasks.push(Box::pin(replica.run(orders)));
+                    let (task, orders) = self.add_copy(start);
+                    self.tasks.push(Box::pin(task.run(orders)));
                 }
                 Action::Stop { id, force } => self.copies[&id].order(self.stop_order(id, force)),
                 Action::Dismiss { id, why } => self.dismiss(id, why),
@@ -212,7 +212,7 @@ impl<'a, 's> Supervisor<'a, 's> {
         self.tasks.push(Box::pin(async move { _ = cancel.run_until_cancelled(task).await }));
     }
 
-    pub(super) fn add_copy(&mut self, start: Start) -> (Replica<'a, 's>, mpsc::UnboundedReceiver<Order>) {
+    pub(super) fn add_copy(&mut self, start: Start) -> (CopyTask<'a, 's>, mpsc::UnboundedReceiver<Order>) {
         let (id, release, slot) = (start.id, start.release, self.slots[start.slot as usize].clone());
         let (orders, inbox) = mpsc::unbounded_channel();
         let handle = Handle {
@@ -230,14 +230,14 @@ impl<'a, 's> Supervisor<'a, 's> {
             (None, Old::Absent) if start.comparison.as_ref().is_some_and(|it| it.needs_baseline) => Old::Lost,
             (baseline, running) => baseline.unwrap_or(running),
         };
-        let replica = Replica {
+        let task = CopyTask {
             context: Context { id, ..self.context.clone() },
             old,
             release: self.loaded(release),
             start,
             slot,
         };
-        (replica, inbox)
+        (task, inbox)
     }
 
     /// Records the wanted release once it serves, and again if a rollback returns to it.

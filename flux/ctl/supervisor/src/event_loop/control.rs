@@ -1,6 +1,6 @@
 //! The requests that `run` takes from `registryctl reload`.
 //!
-//! The client sends an optional [`Order`], [`HANDOVER`] or [`IGNORE_LOST`] as JSON and shuts down its side. When the replacement has ended, the server
+//! The client sends an optional [`Replacement`], [`HANDOVER`] or [`IGNORE_LOST`] as JSON and shuts down its side. When the replacement has ended, the server
 //! sends an [`Outcome`].
 
 mod sockets;
@@ -28,7 +28,7 @@ use crate::settings::launch::{Caller, Launch, parse_flags};
 use crate::settings::routes::add_on_reload;
 use crate::system::sys;
 
-/// Asks the supervisor to replace itself. A release without handovers refuses it as an invalid order.
+/// Asks the supervisor to replace itself.
 const HANDOVER: &str = "handover";
 
 /// Asks the supervisor not to refuse its next reload because of lost balancers.
@@ -59,7 +59,7 @@ pub(crate) enum Kind {
 #[derive(Default)]
 pub(crate) struct Request {
     /// `None` starts the same command again.
-    pub order: Option<Order>,
+    pub order: Option<Replacement>,
     pub kind: Kind,
     pub caller: Option<Caller>,
     pub reply: Reply,
@@ -68,7 +68,7 @@ pub(crate) struct Request {
 /// Returns what replaces `current` after a request with `order` from `caller`.
 pub(crate) fn next_launch(
     current: &Launch,
-    order: Option<Order>,
+    order: Option<Replacement>,
     caller: Option<Caller>,
 ) -> Result<Launch, CliError> {
     let Some(order) = order else { return Ok(current.again(caller)) };
@@ -86,14 +86,14 @@ pub(crate) fn next_launch(
 /// What to start in place of the current command. Fields may only be added, because the two sides can be of different
 /// versions.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Order {
+pub(crate) struct Replacement {
     /// What follows `registryctl run`.
     pub arguments: Vec<OsString>,
     pub directory: Option<OsString>,
     pub environment: Vec<(OsString, OsString)>,
 }
 
-impl Order {
+impl Replacement {
     fn launch(self) -> Result<Launch, CliError> {
         Ok(Launch {
             flags: parse_flags(&self.arguments)?,
@@ -156,7 +156,7 @@ pub(crate) async fn serve(
             Some(IGNORE_LOST) => Kind::IgnoreLost,
             _ => Kind::Reload,
         };
-        let order: Result<Option<Order>, String> = message.and_then(|it| match kind {
+        let order: Result<Option<Replacement>, String> = message.and_then(|it| match kind {
             Kind::Handover | Kind::IgnoreLost => Ok(None),
             Kind::Reload => serde_json::from_value(it).map_err(|error| format!("invalid request: {error}")),
         });
@@ -176,7 +176,7 @@ pub(crate) async fn serve(
 }
 
 /// Applies the route flags of `order` if they are new. [`next_launch`] reports an invalid order.
-async fn add_routes(session: &Session<'_>, first: &Run, order: &Order) -> Result<(), String> {
+async fn add_routes(session: &Session<'_>, first: &Run, order: &Replacement) -> Result<(), String> {
     let Ok(launch) = order.clone().launch() else { return Ok(()) };
     let flags = &launch.flags;
     if flags.instance.service != first.instance.service

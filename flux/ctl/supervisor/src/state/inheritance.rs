@@ -64,7 +64,7 @@ pub(crate) struct Release {
     pub image: Option<Image>,
     #[serde(default)]
     pub digests: Option<flux_records::Digests>,
-    pub copies: Vec<Replica>,
+    pub copies: Vec<SavedCopy>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -79,7 +79,7 @@ pub(crate) struct Image {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Replica {
+pub(crate) struct SavedCopy {
     pub name: String,
     pub slot: u32,
     /// The protobuf message of the instance as its flags describe it, with its `reg_rev`. A worker has none.
@@ -133,13 +133,13 @@ pub(crate) struct Tail {
 }
 
 impl Inheritance {
-    pub fn copies(&self) -> impl Iterator<Item = &Replica> {
+    pub fn copies(&self) -> impl Iterator<Item = &SavedCopy> {
         self.releases.iter().flat_map(|release| &release.copies)
     }
 
     pub fn descriptors(&self) -> Vec<RawFd> {
         let mut all = vec![self.process.socket, self.reply];
-        for Replica { child, container, .. } in self.copies() {
+        for SavedCopy { child, container, .. } in self.copies() {
             all.extend([child.guard.map(|it| it.1), container.as_ref().map(|it| it.claim)]);
             all.extend(child.pipes.iter().flat_map(|it| it.readers));
         }

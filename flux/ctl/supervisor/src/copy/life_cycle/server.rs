@@ -11,7 +11,7 @@ use flux_session::CliError;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Replica;
+use super::CopyTask;
 use super::instance::next_instance;
 use crate::copy::checks;
 use crate::copy::context::{Event, Identity};
@@ -44,30 +44,30 @@ pub(super) struct Server<'a, 's> {
 
 impl<'a, 's> Server<'a, 's> {
     /// Chooses the address.
-    pub async fn new(replica: &Replica<'a, 's>, version: String) -> Result<Server<'a, 's>, CliError> {
-        let Replica { context, release, start, slot, .. } = replica;
+    pub async fn new(task: &CopyTask<'a, 's>, version: String) -> Result<Server<'a, 's>, CliError> {
+        let CopyTask { context, release, start, slot, .. } = task;
         let (mut instance, claim) =
             next_instance(context, &release.launch, version, slot.port(&start.version)).await?;
         if start.generation > 0 {
             instance.metadata.insert(GENERATION_KEY.to_owned(), start.generation.to_string());
         }
-        Server::at(replica, instance, claim)
+        Server::at(task, instance, claim)
     }
 
     /// Continues with an instance that is registered.
-    pub fn adopt(replica: &Replica<'a, 's>, instance: Instance) -> Result<Server<'a, 's>, CliError> {
-        let claim = replica.context.machine.claim_port(instance.port);
-        let mut server = Server::at(replica, instance, claim)?;
+    pub fn adopt(task: &CopyTask<'a, 's>, instance: Instance) -> Result<Server<'a, 's>, CliError> {
+        let claim = task.context.machine.claim_port(instance.port);
+        let mut server = Server::at(task, instance, claim)?;
         server.entry.adopt();
         Ok(Server { was_healthy: true, is_adopted: true, ..server })
     }
 
     fn at(
-        replica: &Replica<'a, 's>,
+        task: &CopyTask<'a, 's>,
         instance: Instance,
         claim: Reservation,
     ) -> Result<Server<'a, 's>, CliError> {
-        let Replica { context, release, slot, .. } = replica;
+        let CopyTask { context, release, slot, .. } = task;
         let (session, launch) = (context.session, &release.launch);
         let routes = launch.flags.routes.parse(&instance.service).unwrap_or_default();
         let check =
@@ -83,19 +83,19 @@ impl<'a, 's> Server<'a, 's> {
     /// Makes the copy ready and keeps its record. It is called again for a copy whose drain was cancelled.
     pub async fn serve(
         &mut self,
-        replica: &Replica<'_, '_>,
+        task: &CopyTask<'_, '_>,
         running: &Rc<dyn Program>,
     ) -> Result<Infallible, CliError> {
-        let (context, flags) = (&replica.context, &replica.release.launch.flags);
-        let role = if self.was_healthy { Role::First } else { replica.start.role };
+        let (context, flags) = (&task.context, &task.release.launch.flags);
+        let role = if self.was_healthy { Role::First } else { task.start.role };
         let limit =
             if role == Role::Reload { flags.replacement_timeout() } else { flags.first_start_timeout() };
         let mut end = Instant::now() + limit;
         if !self.was_healthy {
-            Box::pin(self.become_healthy(replica, &**running, limit)).await?;
+            Box::pin(self.become_healthy(task, &**running, limit)).await?;
             self.was_healthy = true;
             let began = Instant::now();
-            Box::pin(self.compare(replica)).await?;
+            Box::pin(self.compare(task)).await?;
             // The checks have their own limit.
             end += began.elapsed();
             context.send(Event::Waiting(String::new()));
@@ -109,12 +109,12 @@ impl<'a, 's> Server<'a, 's> {
         let keep_ready = async {
             match role {
                 _ if is_ready => {}
-                Role::First => Box::pin(self.become_ready(replica)).await?,
+                Role::First => Box::pin(self.become_ready(task)).await?,
                 Role::Replacement | Role::Reload | Role::Substitute => {
                     Box::pin(self.become_ready_by(end, limit)).await?
                 }
             }
-            replica.rank_substitute(&**running, false);
+            task.rank_substitute(&**running, false);
             context.send(Event::Ready(self.entry.resting.get()));
             Ok(Box::pin(self.entry.keep()).await)
         };
@@ -138,7 +138,7 @@ impl<'a, 's> Server<'a, 's> {
     /// Waits until the program's own listener passes the health check.
     async fn become_healthy(
         &mut self,
-        replica: &Replica<'_, '_>,
+        task: &CopyTask<'_, '_>,
         running: &dyn Program,
         limit: Duration,
     ) -> Result<(), CliError> {
@@ -172,18 +172,18 @@ impl<'a, 's> Server<'a, 's> {
                     ""
                 };
                 entry.progress(&format!("waiting for the health check: {reason}{hint}"));
-                replica.context.send(Event::Waiting(reason));
+                task.context.send(Event::Waiting(reason));
             }
             sleep((started.elapsed() / 20).clamp(CHECK_INTERVAL, CHECK_INTERVAL * 10)).await;
         }
     }
 
-    async fn compare(&mut self, replica: &Replica<'_, '_>) -> Result<(), CliError> {
-        let (context, Some(comparison)) = (&replica.context, &replica.start.comparison) else {
+    async fn compare(&mut self, task: &CopyTask<'_, '_>) -> Result<(), CliError> {
+        let (context, Some(comparison)) = (&task.context, &task.start.comparison) else {
             return Ok(());
         };
         context.send(Event::Waiting("running the checks".to_owned()));
-        let (began, has_calls) = (Instant::now(), !replica.release.launch.flags.uses.is_empty());
+        let (began, has_calls) = (Instant::now(), !task.release.launch.flags.uses.is_empty());
         let (check, entry) = (self.check.clone(), &mut self.entry);
         let stalled = Notify::new();
         let pass_calls = async {
@@ -194,7 +194,7 @@ impl<'a, 's> Server<'a, 's> {
         let stall = (comparison.is_paused && has_calls).then_some(&stalled);
         let result = tokio::select! {
             biased;
-            result = Box::pin(checks::compare(&context.session.client, &check, &replica.old, comparison, stall)) => result,
+            result = Box::pin(checks::compare(&context.session.client, &check, &task.old, comparison, stall)) => result,
             Err(error) = Box::pin(pass_calls) => return Err(error),
         };
         let notes = result.map_err(|why| {
@@ -210,8 +210,8 @@ impl<'a, 's> Server<'a, 's> {
     }
 
     /// Waits without a limit, because nothing would be gained by stopping a healthy copy that has no substitute.
-    async fn become_ready(&mut self, replica: &Replica<'_, '_>) -> Result<(), CliError> {
-        let (entry, deadline) = (&mut self.entry, replica.release.launch.flags.deadline().duration());
+    async fn become_ready(&mut self, task: &CopyTask<'_, '_>) -> Result<(), CliError> {
+        let (entry, deadline) = (&mut self.entry, task.release.launch.flags.deadline().duration());
         let end = Instant::now() + deadline;
         if let Ok(registered) = timeout(deadline, entry.register_as_successor()).await {
             registered?;
@@ -219,12 +219,12 @@ impl<'a, 's> Server<'a, 's> {
             let reason =
                 "running without a registration, because the registry is unavailable or denies access";
             entry.log(&format!("warning: {reason}"));
-            replica.context.send(Event::Overdue(reason.to_owned()));
+            task.context.send(Event::Overdue(reason.to_owned()));
             entry.register_as_successor().await?;
         }
         while let Err(reason) = entry.pass_ready_barrier(deadline, false).await {
             entry.progress(&format!("not ready yet: {reason}"));
-            replica.context.send(if Instant::now() >= end {
+            task.context.send(if Instant::now() >= end {
                 Event::Overdue(reason)
             } else {
                 Event::Waiting(reason)

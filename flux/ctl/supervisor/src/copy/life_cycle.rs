@@ -51,7 +51,7 @@ pub(crate) enum Order {
 }
 
 /// A copy to start.
-pub(crate) struct Replica<'a, 's> {
+pub(crate) struct CopyTask<'a, 's> {
     pub context: Context<'a, 's>,
     pub release: Rc<Release>,
     pub start: Start,
@@ -76,7 +76,7 @@ enum End {
     Ordered(Option<Order>),
 }
 
-impl<'a, 's> Replica<'a, 's> {
+impl<'a, 's> CopyTask<'a, 's> {
     pub async fn run(self, mut orders: UnboundedReceiver<Order>) {
         let started = tokio::select! {
             biased;
@@ -94,7 +94,7 @@ impl<'a, 's> Replica<'a, 's> {
     /// Takes over a ready copy, and returns the rest of its life.
     pub fn adopt(
         self,
-        saved: &inheritance::Replica,
+        saved: &inheritance::SavedCopy,
         orders: UnboundedReceiver<Order>,
     ) -> Result<LocalBoxFuture<'a, ()>, CliError> {
         let running =

@@ -90,11 +90,11 @@ impl Supervisor<'_, '_> {
         })
     }
 
-    fn save_copy(&self, copy: &Handle) -> Option<inheritance::Replica> {
+    fn save_copy(&self, copy: &Handle) -> Option<inheritance::SavedCopy> {
         let identity = copy.identity.as_ref()?;
         let program: Rc<dyn Any> = identity.running.upgrade()?;
         let (child, container) = program.downcast_ref::<Running>()?.save()?;
-        Some(inheritance::Replica {
+        Some(inheritance::SavedCopy {
             name: identity.name.clone(),
             slot: self.slots.iter().position(|slot| Rc::ptr_eq(slot, &copy.slot))? as u32,
             record: identity.record.as_ref().map(|record| record.borrow().encode_to_vec()),
@@ -115,8 +115,8 @@ impl Supervisor<'_, '_> {
             for (start, copy) in starts.into_iter().zip(&saved.copies) {
                 self.plan.set_image(start.release, release.pinned_image());
                 self.releases.entry(start.release).or_default().release = Some(release.clone());
-                let (replica, orders) = self.add_copy(start);
-                self.tasks.push(replica.adopt(copy, orders)?);
+                let (task, orders) = self.add_copy(start);
+                self.tasks.push(task.adopt(copy, orders)?);
             }
         }
         if let Some(saved) = &inheritance.assignment {
