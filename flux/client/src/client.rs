@@ -22,11 +22,11 @@ pub use self::traffic::{
 };
 #[cfg(doc)]
 use crate::Code;
-use crate::failover::Dispatcher;
 use crate::keys::{self, Keys};
-use crate::leader_hint::Node;
 use crate::lock::Lock;
-use crate::transport::call::Call;
+use crate::nodes::failover::Dispatcher;
+use crate::nodes::leader_hint::Node;
+use crate::nodes::transport::call::Call;
 use crate::{
     Answer, Error, History, Instance, Member, NodeStatus, Pipeline, Registration, ServiceSummary, Status,
     Watch, WriteOptions,

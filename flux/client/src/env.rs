@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 pub use self::address::{ADDRESS_VARIABLE, source_address};
-use crate::credentials::{Secret, Sources, TokenSource};
+use crate::nodes::credentials::{Secret, Sources, TokenSource};
 use crate::{Client, Error, Instance, Transport};
 
 mod address;

@@ -8,23 +8,23 @@ use flux_records::deadline::DrainDeadline;
 use flux_records::drain::{MAINTENANCE_KEY, MaintenanceOwner};
 use flux_records::slot::RETIRING_KEY;
 
-pub use crate::backoff::retry_pause;
 pub use crate::client::SLOW_CALL_TIMEOUT;
-use crate::credentials::Bearer;
-pub use crate::credentials::{Secret, Sources, TokenFile, TokenSource};
+pub use crate::deploys::participant::{Following, OtherClusters};
 pub use crate::env::{
     ADDRESS_VARIABLE, ENDPOINTS_VARIABLE, LISTEN_VARIABLE, SERVICE_VARIABLE, is_unset, source_address,
 };
-pub use crate::failover::final_error;
-use crate::leader_hint::Node;
-pub use crate::leader_hint::is_loopback;
-pub use crate::network::{Duplex, Network, Tunnel};
-pub use crate::participant::{Following, OtherClusters};
-pub use crate::positions::Feed;
-use crate::registration::deadline::drain_within;
-pub use crate::transport::call::Call;
-pub use crate::transport::connector::resolve;
-pub use crate::withdrawn::withdrawn;
+use crate::instances::registration::deadline::drain_within;
+pub use crate::instances::withdrawn::withdrawn;
+pub use crate::nodes::backoff::retry_pause;
+use crate::nodes::credentials::Bearer;
+pub use crate::nodes::credentials::{Secret, Sources, TokenFile, TokenSource};
+pub use crate::nodes::failover::final_error;
+use crate::nodes::leader_hint::Node;
+pub use crate::nodes::leader_hint::is_loopback;
+pub use crate::nodes::network::{Duplex, Network, Tunnel};
+pub use crate::nodes::positions::Feed;
+pub use crate::nodes::transport::call::Call;
+pub use crate::nodes::transport::connector::resolve;
 use crate::{Answer, BarrierReport, Builder, Client, Error, Instance, Participant, Registration, Status};
 
 /// Configures a client that makes one write at a time, and so can number its writes and repeat them. While a node is slow,
@@ -145,5 +145,5 @@ pub async fn fetch_anonymously(client: &Client, path: &str) -> Result<Bytes, Err
 
 /// Returns the longest response timeout of the requests at a draining instance of `service`, or zero if it is unknown.
 pub async fn response_timeout(client: &Client, service: &str) -> Duration {
-    crate::registration::deadline::response_timeout(&client.dispatcher, service).await
+    crate::instances::registration::deadline::response_timeout(&client.dispatcher, service).await
 }

@@ -18,8 +18,8 @@ use self::numbers::Numbers;
 use self::polls::PollPool;
 pub use self::transaction::{FailedCheck, OperationResult, Transaction, TransactionOutcome};
 pub use self::watch::{KeyChange, KeySelector, KeyUpdate, KeyWatch};
-use crate::failover::Dispatcher;
-use crate::transport::call::Call;
+use crate::nodes::failover::Dispatcher;
+use crate::nodes::transport::call::Call;
 use crate::{Answer, Code, Error};
 
 /// How often a list starts again because the node has dropped the revision of its first page.

@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 pub use self::guard::LockGuard;
 use self::session::Session;
-use crate::backoff::retry_pause;
 use crate::keys::{Keys, check_key};
 use crate::log::debug;
+use crate::nodes::backoff::retry_pause;
 use crate::{Code, Error};
 
 const TTL_DEFAULT: Duration = Duration::from_secs(15);

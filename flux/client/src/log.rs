@@ -1,4 +1,4 @@
-//! The logging macros of `tracing`, with targets such as `flux::watch`. Applications filter by the name of the package
+//! The logging macros of `tracing`, with targets such as `flux::instances::watch`. Applications filter by the name of the package
 //! that they depend on.
 
 /// Logs an event whose target is the caller's module, with `flux` as the name of the package.

@@ -19,7 +19,7 @@ fn generated_calls_are_current() {
     for (path, code) in [
         ("src/gen/calls.rs", constants(&calls)),
         ("../registry-node/src/api/calls/generated.rs", bindings(&calls)),
-        ("../flux/client/src/transport/call/generated.rs", requests(&calls)),
+        ("../flux/client/src/nodes/transport/call/generated.rs", requests(&calls)),
     ] {
         assert_current(path, format!("{HEAD}{code}").as_bytes());
     }

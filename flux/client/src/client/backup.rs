@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio_stream::StreamExt;
 
-use crate::transport::ByteStream;
+use crate::nodes::transport::ByteStream;
 use crate::{Code, Error};
 
 /// A backup download, started by [`Client::backup`](crate::Client::backup).

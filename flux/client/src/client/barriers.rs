@@ -7,7 +7,7 @@ use proto::registry::v1 as wire;
 use serde::Serialize;
 
 use super::Client;
-use crate::barrier::Subject;
+use crate::deploys::barrier::Subject;
 use crate::{Answer, Barrier, Error, Participant, Settings, SettingsChange, SettingsWatch};
 
 /// An entry of the roster, as returned by [`Client::participants`].
@@ -27,7 +27,7 @@ pub struct ParticipantInfo {
     /// The number of revisions that it is behind the leader.
     pub lag: u64,
     /// The time since its last acknowledgement, or since the leader took office.
-    #[serde(rename = "silent_ms", serialize_with = "crate::instance::as_millis")]
+    #[serde(rename = "silent_ms", serialize_with = "crate::values::instance::as_millis")]
     pub silent: Duration,
 }
 

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Client;
-use crate::credentials::{Secret, Sources, TokenSource};
-use crate::failover::Dispatcher;
-use crate::leader_hint::Node;
 use crate::metrics::Metrics;
-use crate::network::Network;
-use crate::transport::Connections;
+use crate::nodes::credentials::{Secret, Sources, TokenSource};
+use crate::nodes::failover::Dispatcher;
+use crate::nodes::leader_hint::Node;
+use crate::nodes::network::Network;
+use crate::nodes::transport::Connections;
 use crate::{Error, Transport};
 
 /// The default of [`Builder::call_timeout`].

@@ -42,7 +42,7 @@ pub struct Traffic {
     /// When the leader began to count, in Unix milliseconds.
     pub since_ms: u64,
     /// The time that one [`TrafficPoint`] covers.
-    #[serde(rename = "step_ms", serialize_with = "crate::instance::as_millis")]
+    #[serde(rename = "step_ms", serialize_with = "crate::values::instance::as_millis")]
     pub step: Duration,
     /// Whether a limit excluded a version or an instance.
     pub more: bool,

@@ -10,8 +10,8 @@ use proto::registry::v1 as wire;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::failover::{Dispatcher, final_error};
-use crate::transport::call::Call;
+use crate::nodes::failover::{Dispatcher, final_error};
+use crate::nodes::transport::call::Call;
 use crate::{Answer, Code, Error};
 
 /// The number of calls in flight. Further requests queue, and form the next batch.

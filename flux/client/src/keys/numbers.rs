@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
-use crate::pipeline::sequence_window::{SequenceSlot, SequenceWindows};
+use crate::instances::pipeline::sequence_window::{SequenceSlot, SequenceWindows};
 use crate::{Code, Error};
 
 #[derive(Debug)]

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::failover::Dispatcher;
+use crate::nodes::failover::Dispatcher;
 
 /// Half of the streams that a node allows on one connection.
 const POLLS_PER_CONNECTION: usize = 512;

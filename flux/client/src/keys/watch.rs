@@ -15,8 +15,8 @@ use tokio_util::task::AbortOnDropHandle;
 use super::Keys;
 use super::entry::{KeyEntry, check_key};
 use super::polls::Poller;
-use crate::backoff::{Backoff, should_log};
 use crate::log::warn;
+use crate::nodes::backoff::{Backoff, should_log};
 use crate::{Answer, Code, Error};
 
 /// How long a poll waits over gRPC, whose pings detect a dead node. Long polls keep idle watches cheap.

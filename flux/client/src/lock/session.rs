@@ -12,9 +12,9 @@ use tokio::time::{Instant, sleep_until};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::lease::Lease;
-use crate::failover::Dispatcher;
 use crate::keys::Keys;
 use crate::log::warn;
+use crate::nodes::failover::Dispatcher;
 use crate::{Code, Error};
 
 const RENEWALS_PER_TTL: u32 = 5;
