@@ -17,74 +17,50 @@
 //!      └──▶ partition_proxy                       simulated partitions between nodes
 //! ```
 
-mod access;
-mod adapters;
-pub mod backend;
-mod cluster;
-mod error;
-mod executable;
-mod files;
-mod http;
-mod internal_listeners;
-mod launch;
-mod load;
-mod options;
-mod output;
-mod partition_proxy;
-mod plan;
-mod ports;
-mod process;
+mod launcher;
 mod program;
-mod prometheus;
-mod prometheus_targets;
-mod roles;
-mod security;
 mod shipped;
-mod signals;
-mod spec;
-mod state;
-mod stats;
-mod status;
-
-pub mod cli;
 
 /// Helpers shared with `cluster-bench` and the fault tests. They are not part of the stable API.
 #[doc(hidden)]
 pub mod internal {
-    pub use crate::{
+    pub use crate::launcher::{
         access::{Access, Connector, Stream},
         output::{Format, columns, note, print_line},
         ports::is_free,
-        program::{find as find_program, is_run_by_cargo},
         roles::{backend_main, is_cluster_process},
         security::{CLIENT_VARIABLES, Security},
-        shipped::Program,
         signals::Signals,
         stats::quantile,
+    };
+    pub use crate::{
+        program::{find as find_program, is_run_by_cargo},
+        shipped::Program,
     };
 
     /// The executable that runs the servers.
     pub mod executable {
-        pub use crate::executable::{build, path, prepare};
+        pub use crate::launcher::executable::{build, path, prepare};
     }
 
     /// Load generation.
     pub mod load {
-        pub use crate::load::{Client, Failure, Sample, open_loop, pace, read};
+        pub use crate::launcher::load::{Client, Failure, Sample, open_loop, pace, read};
     }
 
     /// A minimal HTTP client.
     pub mod http {
-        pub use crate::http::{Response, get, get_prefix, get_with};
+        pub use crate::launcher::http::{Response, get, get_prefix, get_with};
     }
 }
 
-pub use cluster::Cluster;
-pub use error::Error;
-pub use options::{Host, Lifetime, Options};
-pub use plan::Error as PlanError;
-pub use ports::{Error as PortError, Ports};
-pub use process::{Exit, NAMESPACES, Pid, in_netns};
-pub use roles::role_main;
-pub use spec::{Kind, ProcessSpec};
-pub use status::{BackendStatus, BalancerStatus, NodeStatus, Role, Status};
+pub use launcher::cluster::Cluster;
+pub use launcher::error::Error;
+pub use launcher::options::{Host, Lifetime, Options};
+pub use launcher::plan::Error as PlanError;
+pub use launcher::ports::{Error as PortError, Ports};
+pub use launcher::process::{Exit, NAMESPACES, Pid, in_netns};
+pub use launcher::roles::role_main;
+pub use launcher::spec::{Kind, ProcessSpec};
+pub use launcher::status::{BackendStatus, BalancerStatus, NodeStatus, Role, Status};
+pub use launcher::{backend, cli};

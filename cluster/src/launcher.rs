@@ -1,0 +1,29 @@
+//! Starts and controls a local cluster. The overview is that of the package.
+
+pub(crate) mod access;
+pub(crate) mod adapters;
+pub mod backend;
+pub mod cli;
+pub(crate) mod cluster;
+pub(crate) mod error;
+pub(crate) mod executable;
+pub(crate) mod files;
+pub(crate) mod http;
+pub(crate) mod internal_listeners;
+pub(crate) mod launch;
+pub(crate) mod load;
+pub(crate) mod options;
+pub(crate) mod output;
+pub(crate) mod partition_proxy;
+pub(crate) mod plan;
+pub(crate) mod ports;
+pub(crate) mod process;
+pub(crate) mod prometheus;
+pub(crate) mod prometheus_targets;
+pub(crate) mod roles;
+pub(crate) mod security;
+pub(crate) mod signals;
+pub(crate) mod spec;
+pub(crate) mod state;
+pub(crate) mod stats;
+pub(crate) mod status;
