@@ -157,7 +157,7 @@ async fn metadata_sets_the_host_and_port_of_health_checks() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn process_with_a_new_id_has_one_share_and_none_after_it_drains() {
-    let (registry, backends, lb) = system(2, &[]).await;
+    let (registry, backends, lb) = system(2, &["--strategy", "round_robin"]).await;
     registry.register("again", &backends[0].url());
     lb.wait_for_rotation(&["again", "b1"]).await;
     assert_eq!(lb.endpoint("b0", "state").await, "superseded");

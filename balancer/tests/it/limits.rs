@@ -117,6 +117,7 @@ async fn connect_is_bounded_by_the_connect_timeout_and_the_total_timeout() {
         "port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {}\nworkers: 1\naccessLog: stdout
 healthCheckInterval: 1m
 connectTimeout: 3s
+strategy: round_robin
 routes:
   - service: '*'
   - match: {{path: /short}}
@@ -161,7 +162,7 @@ async fn unterminated_response_head_fails_only_its_own_request() {
         registry.register("tape", &tape.url());
         let url = registry.url();
         let config = format!("port: 0\nhost: 127.0.0.1\nserviceRegistryURL: {url}\nresponseTimeout: 1s\n");
-        let lb = Balancer::spawn(&["--workers", "1"], &config).await;
+        let lb = Balancer::spawn(&["--workers", "1", "--strategy", "round_robin"], &config).await;
         lb.wait_for_rotation(&["good", "tape"]).await;
         let posts = futures_util::future::join_all((0..4).map(|_| client::post(lb.http, "/", "x"))).await;
         let (passed, failed): (Vec<_>, Vec<_>) =

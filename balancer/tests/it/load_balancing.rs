@@ -83,7 +83,7 @@ async fn traffic_is_proportional_to_weight() {
     let (heavy, light) = (Backend::start("heavy"), Backend::start("light"));
     registry.register_as("heavy", &heavy.url(), &json!({"weight": 300}));
     registry.register_as("light", &light.url(), &json!({"weight": 100}));
-    let lb = start_balancer(&registry, "", &["heavy", "light"]).await;
+    let lb = start_balancer(&registry, "strategy: round_robin\n", &["heavy", "light"]).await;
     assert_eq!(lb.endpoint("heavy", "share").await, 0.75);
     for _ in 0..8 {
         assert_eq!(get(&lb, "/", &[]).await.status, 200);

@@ -361,7 +361,7 @@ routes:
 
 #[tokio::test(flavor = "multi_thread")]
 async fn round_robin_position_is_per_pool_and_survives_changes() {
-    let routes = "routes: [{ service: a, match: { path: /a } }, { service: b, match: { path: /b } }]";
+    let routes = "strategy: round_robin\nroutes: [{ service: a, match: { path: /a } }, { service: b, match: { path: /b } }]";
     let (registry, _backends, lb) = system(&["a0 a", "a1 a", "b0 b", "b1 b"], routes).await;
     let mut served = Vec::new();
     for path in ["/a", "/b"].repeat(3) {

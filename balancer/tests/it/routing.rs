@@ -16,7 +16,7 @@ async fn instance(address: std::net::SocketAddr) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn round_robin_is_even_across_workers() {
-    let (_registry, _backends, lb) = system(3, &["--workers", "3"]).await;
+    let (_registry, _backends, lb) = system(3, &["--workers", "3", "--strategy", "round_robin"]).await;
     let mut counts = BTreeMap::new();
     for _ in 0..30 {
         *counts.entry(instance(lb.http).await).or_insert(0) += 1;
