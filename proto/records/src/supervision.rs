@@ -1,4 +1,7 @@
 //! What the registry and a supervisor tell each other. The registry sends labels and paths, never commands.
+//!
+//! These are not the generated messages, because their JSON is a format of its own: rows store some of them, a node forwards
+//! them to the leader, and a supervisor passes its assignment to its successor. Each of those may be of another release.
 
 use std::time::Duration;
 
