@@ -215,6 +215,21 @@ def doctor_names_a_fault(networks: Networks) -> None:
     standby.run(f"ip address flush dev eth1; ip address add 198.18.0.{number}/24 dev eth1; systemctl start flux-refresh.timer")
 
 
+def firewall_keeps_vrrp_private(networks: Networks) -> None:
+    first = networks.first
+    first.run("registryctl hosts float --remove --on all")
+    firewall = ["ip", "netns", "exec", networks.hosts[-1].namespace, "iptables"]
+    rule = ["INPUT", "-i", "eth1", "-p", "112", "-j", "DROP"]
+    run(*firewall, "-A", *rule)
+    assert "VRRP stays on the cluster's network" in first.run(f"{FLOAT} 2>&1")
+    assert_vrrp_on("eth0", networks.hosts)
+    eventually("the site serves", networks.get)
+    run(*firewall, "-D", *rule)
+    with networks.no_request_fails("VRRP moves to the public network"):
+        first.run(FLOAT)
+    assert_vrrp_on("eth1", networks.hosts)
+
+
 def addresses_come_late(networks: Networks) -> None:
     for host in networks.hosts:
         stop(host.machine)
@@ -254,6 +269,7 @@ def main(base: str, work: str, packages: str) -> None:
             holder_loses_a_network,
             firewall_drops_the_checks,
             doctor_names_a_fault,
+            firewall_keeps_vrrp_private,
             addresses_come_late,
             replaced_host_rolls_back,
         ):
