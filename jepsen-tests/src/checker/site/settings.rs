@@ -98,7 +98,11 @@ fn contradiction<'a>(
     let may_share_slot = |port| {
         let on_host = view.log.copies.iter().filter(|it| (it.service, it.host) == (copy.service, copy.host));
         let mut later = on_host.skip_while(|it| it.port != copy.port);
-        later.any(|it| it.port == port && (&it.version, it.generation) != (&copy.version, copy.generation))
+        // With several copies on a host, one of the same release may be in another slot.
+        let has_one_slot = view.log.layout.copies_per_host(copy.service) == 1;
+        let is_other_release =
+            |it: &Process| (&it.version, it.generation) != (&copy.version, copy.generation);
+        later.any(|it| it.port == port && (has_one_slot || is_other_release(it)))
     };
     let status = |setting| match setting {
         Setting::Status { host, port, is_up } if host == copy.host => {

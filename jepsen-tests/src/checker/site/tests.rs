@@ -792,3 +792,11 @@ fn restart_of_a_balancer_excuses_no_request_on_a_kept_connection() {
     site.gives("BalancerRestarted");
     site.such_that(|request| request.is_on_kept_connection = true).gives("Served");
 }
+
+#[test]
+fn up_for_the_copy_of_a_restart_reaches_its_predecessor() {
+    let status = |copy: usize, is_up| Setting::Status { host: 1, port: copy as u16, is_up };
+    let site = Site::new().set(20, Web, status(WEB_1, false)).deployed("v1", "restart web");
+    site.clone().served(37, WEB_1).gives("True");
+    site.set(33, Web, status(3, true)).served(37, WEB_1).gives("");
+}
