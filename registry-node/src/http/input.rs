@@ -3,9 +3,10 @@
 //! A field may be in the query or in the body, in camelCase or snake_case. Handlers use the reader through the extractors
 //! in `api::request`.
 //!
-//! `json` and `query` split the text into fields, `object` matches them to a message and judges the others, `message`
-//! fills it, and `names` finds the field that a misspelt name probably means.
+//! `json` and `query` split the text into fields, `object` matches them to a message and judges the others, `field`
+//! converts each value, `message` fills the message, and `names` finds the field that a misspelt name probably means.
 
+mod field;
 mod json;
 mod message;
 mod names;
@@ -154,7 +155,7 @@ impl Source {
 }
 
 /// A value whose type is not known yet. Numbers stay text, so that no digit is lost to floating point.
-enum Value<'a> {
+pub enum Value<'a> {
     Null,
     /// A query parameter without an equals sign.
     Flag,

@@ -31,6 +31,12 @@ pub fn parse_object<'a>(text: &'a str, entries: &mut Vec<Entry<'a>>) -> Result<(
     parsed.map_err(|error| syntax_error(text, &error))
 }
 
+/// Returns the items of a JSON list.
+pub fn parse_list(text: &str) -> Result<Vec<Value<'_>>, Error> {
+    let items: Vec<&RawValue> = serde_json::from_str(text).map_err(|error| syntax_error(text, &error))?;
+    Ok(items.into_iter().map(value).collect())
+}
+
 fn value(raw: &RawValue) -> Value<'_> {
     let text = raw.get();
     match text.as_bytes() {

@@ -39,7 +39,7 @@ fn ordinary_spellings_are_accepted() {
         {"port":80,"ttlMs":600000,"weight":10,"regRev":"18446744073709551615","modRev":"9007199254740993"}
         {"ttlMs":3000,"status":"DRAINING"}
         {"id":"a\"b","ttlMs":3000,"status":"MAINTENANCE"}
-        {"version":"1.10","tags":["a"],"metadata":{"b":"1"}}
+        {"version":"1.10","tags":["a"],"metadata":{"b":"1"}} + tags[1]: is null and was left out + metadata.a: is null and was left out
         {"changed":{}} + changed.bye: unknown field was ignored + ttl: unknown field was ignored; did you mean "ttlMs"? + healthpath: unknown field was ignored; did you mean "healthPath"? + colour: unknown field was ignored + revision: unknown field was ignored; did you mean "regRev"?
     "#]].assert_eq(&bodies.map(|body| describe(from_body::<pb::Instance>(body))).concat());
 }
@@ -69,6 +69,7 @@ fn errors_name_the_field_the_value_and_the_fix() {
         br#"{"tags":["a",{}]}"#,
         br#"{"metadata":{"port":9092}}"#,
         br#"{"metadata":[]}"#,
+        br#"{"metadata":{"a":"1","a":"2"}}"#,
         br#"{"regRev":9007199254740993.0}"#,
         br#"{"ttlMs":3000,"ttl_ms":4000}"#,
         br#"{"zone":"\ud800"}"#,
@@ -95,21 +96,22 @@ fn errors_name_the_field_the_value_and_the_fix() {
         MALFORMED port: is 80.5; expected a whole number, without a unit or separators
         MALFORMED port: is -1; expected a number that is not negative
         MALFORMED port: is 4294967296; expected a smaller number
-        MALFORMED regRev: number out of range at line 1 column 5
+        MALFORMED regRev: is 1e999; expected a whole number, without a unit or separators
         MALFORMED port: is empty; expected a whole number, without a unit or separators
         MALFORMED port: is true; expected a whole number, without a unit or separators
         MALFORMED weight: is "1.000"; expected a whole number, without a unit or separators
-        MALFORMED status: unknown variant `DOWN`, expected one of `STATUS_UNSPECIFIED`, `UP`, `DRAINING`, `MAINTENANCE`
+        MALFORMED status: unknown variant `down`, expected one of `STATUS_UNSPECIFIED`, `UP`, `DRAINING`, `MAINTENANCE`
         MALFORMED status: invalid value: integer `9`, expected one of: ["STATUS_UNSPECIFIED", "UP", "DRAINING", "MAINTENANCE"]
         MALFORMED status: invalid type: sequence, expected one of: ["STATUS_UNSPECIFIED", "UP", "DRAINING", "MAINTENANCE"]
         MALFORMED version: is 1.10; expected a string: write "1.10"
         MALFORMED tags: is "blue"; expected a JSON list, such as ["blue"]
-        MALFORMED tags[1]: invalid type: map, expected a string
-        MALFORMED metadata.port: invalid type: integer `9092`, expected a string
-        MALFORMED metadata: invalid type: sequence, expected a map
+        MALFORMED tags[1]: is an object; expected a string
+        MALFORMED metadata.port: is 9092; expected a string: write "9092"
+        MALFORMED metadata: is a list; expected a JSON object, in the form {"name":"value"}
+        INVALID metadata.a: is both "1" and "2"; send only one value
         MALFORMED regRev: is 9007199254740993.0; expected a whole number, without a unit or separators
         INVALID ttl_ms: is 3000 as ttlMs in the body and 4000 as ttl_ms in the body; send only one value
-        MALFORMED zone: unexpected end of hex escape at line 1 column 8
+        MALFORMED zone: is "\ud800"; expected valid Unicode, without half of a surrogate pair
         MALFORMED the request body is empty; send one JSON object, in the form {"name":"value"}
         MALFORMED the request body is a list; send one JSON object, in the form {"name":"value"}
         MALFORMED the request body is "service=pay"; send one JSON object, in the form {"name":"value"}
@@ -211,9 +213,28 @@ fn other_messages_follow_the_same_rules() {
         INVALID too: unknown field; did you mean "to"?
         {"instances":[{"id":"a"}],"mode":"REPLACE"} + instances[0].ttl: unknown field was ignored
         INVALID mdoe: unknown field; did you mean "mode"?
-        MALFORMED instances[1].port: invalid digit found in string
+        MALFORMED instances[1].port: is "x"; expected a whole number, without a unit or separators
     "#]]
     .assert_eq(&results.concat());
+}
+
+#[test]
+fn nested_fields_follow_the_same_rules() {
+    let bodies = [
+        r#"{"instances":[{"status":"draining","port":"80.0","zone":null,"id":"a","id":"a"}]}"#,
+        r#"{"instances":[{"id":"a","id":"b"}]}"#,
+        r#"{"instances":[{"ttlMs":1000,"ttl_ms":2000}]}"#,
+        r#"{"instances":[{"ttlMs":"5s"}]}"#,
+        r#"{"instances":[{"x":[[[[[[[[[[[[[[[1]]]]]]]]]]]]]]]}]}"#,
+    ];
+    expect![[r#"
+        {"instances":[{"id":"a","port":80,"status":"DRAINING"}]}
+        INVALID instances[0].id: is both "a" and "b"; send only one value
+        MALFORMED instances[0]: duplicate field `ttlMs`
+        MALFORMED instances[0].ttlMs: is "5s"; expected a whole number of milliseconds, such as 30000
+        MALFORMED instances[0].x[0][0][0][0][0][0][0][0][0][0][0][0][0][0]: is nested more than 16 levels deep
+    "#]]
+    .assert_eq(&bodies.map(|body| describe(from_body::<pb::RestoreRequest>(body))).concat());
 }
 
 #[test]
