@@ -18,20 +18,17 @@ const OWN_KEYS: &str = "accessLog admin floatingAddress host ioUring logFormat m
 /// The keys of a listener that belong to one host.
 const OWN_LISTENER_KEYS: [&str; 2] = ["address", "tls"];
 
-/// Returns a digest for each key that `text` changes. `listeners` always has one, which shows that a balancer reports them.
+/// Returns a digest for each key that `text` or [`BALANCER_DEFAULTS`] sets. `listeners` always has one, which shows that a
+/// balancer reports them.
 pub fn of_file(text: &str) -> BTreeMap<String, String> {
-    let root = yaml::parse(text).ok().flatten();
+    let roots = [BALANCER_DEFAULTS, text].map(|text| yaml::parse(text).ok().flatten());
     let mut values = BTreeMap::from([("listeners".to_owned(), String::new())]);
-    for Entry { key, value, .. } in root.iter().flat_map(entries) {
+    for Entry { key, value, .. } in roots.iter().flatten().flat_map(entries) {
         match &**key {
             "listeners" => values.insert(key.to_string(), listeners(value)),
             key if OWN_KEYS.split(' ').any(|own| own == key) => continue,
             key => values.insert(key.to_owned(), normalised(value)),
         };
-    }
-    let defaults = yaml::parse(BALANCER_DEFAULTS).ok().flatten();
-    for Entry { key, value, .. } in defaults.iter().flat_map(entries) {
-        values.retain(|own_key, own| **own_key != **key || *own != normalised(value));
     }
     // The digests are short, because a value may be a secret.
     let digest =
@@ -103,6 +100,8 @@ mod tests {
         let second = "# Edited.\r\nname: b\r\nworkers: 8\r\nkeepExpired: 60m\r\nstrategy: adaptive\r\nresponseTimeout: '1m'\r\nmaxBodyBytes: 1048576\r\nhealthyStatuses: 200\r\n\
              trustedProxies:\r\n  - 10.0.0.2\r\n  - 10.0.0.1/32\r\nroutes: []\r\nacme: {caFile: y, email: a@b.c}\r\nlisteners: [{address: '[::]:80'}]\r\n";
         assert_eq!(of_file(second), first);
+        // A balancer of the previous release reports each key of its file, also one with the default value.
+        assert!(first.contains_key("keepExpired"));
         for (old, new, key) in [
             ("1048576", "2MiB", "maxBodyBytes"),
             ("- 10.0.0.2", "- 10.0.0.3", "trustedProxies"),
