@@ -172,8 +172,10 @@ impl Source for Reader {
     }
 
     fn load(&self) -> Result<Users, String> {
-        match file::read(&self.0, htpasswd::MEBIBYTES_MAX, Streams::Refuse) {
-            Ok(bytes) => Ok(Users::new(htpasswd::parse(&file::text_lossy(&bytes)))),
+        match file::read(&self.0, htpasswd::MEBIBYTES_MAX, Streams::Refuse)
+            .and_then(|it| file::ascii_text(&it))
+        {
+            Ok(text) => Ok(Users::new(htpasswd::parse(&text))),
             Err(error) => Err(format!("cannot read {}: {error}", self.0.display())),
         }
     }

@@ -169,6 +169,8 @@ fn check_shows_policies_and_refuses_those_that_would_not_protect() {
     let dir = tempfile::tempdir().unwrap();
     replace(&dir.path().join("users"), user("ann", "a"));
     replace(&dir.path().join("md5"), "ann:$apr1$salt$hash\n");
+    // UTF-16 without a byte order mark.
+    replace(&dir.path().join("wide"), String::from_iter(user("ann", "a").chars().flat_map(|c| [c, '\0'])));
     let config = "
 policies:
   office: { allow: 10.0.0.0/8, basicAuth: { usersFile: users } }
@@ -192,6 +194,7 @@ routes: [{ match: { path: /admin }, service: a, policy: p }, { match: { host: a.
             ("policies: { a: {} }", "would admit everyone"),
             ("policies:\n  a:\n    allow:\n", "has no value"),
             ("policies: { a: { basicAuth: { usersFile: absent } } }", "cannot read absent"),
+            ("policies: { a: { basicAuth: { usersFile: wide } } }", "save the file as UTF-8"),
             ("policies: { a: { allow: '10.0.0.0/8, ::1' } }", "write a list, as in [10.0.0.0/8, ::1]"),
             ("policies: { a: { allow: 10.0.0.0/8, satisfy: any } }", "needs allow, and either"),
             ("policies: { a: { forwardAuth: { service: s, path: auth } } }", "is not a path"),

@@ -119,6 +119,11 @@ pub fn text(bytes: &[u8]) -> io::Result<String> {
 }
 
 /// Like [`text`], for a format that is ASCII apart from its comments, which may be in any encoding.
+pub fn ascii_text(bytes: &[u8]) -> io::Result<String> {
+    text(text_lossy(bytes).as_bytes())
+}
+
+/// Like [`text`], but replaces the bytes that are malformed.
 pub fn text_lossy(bytes: &[u8]) -> String {
     decode(bytes).0
 }

@@ -92,8 +92,8 @@ pub(super) fn read_private(path: &Path) -> Result<Vec<Identity>, CliError> {
         let hint = "give the name of a file that has the key, or - for standard input".to_owned();
         return Err(CliError::Usage { what: "--backup-key does not take the key itself".to_owned(), hint });
     }
-    let bytes = file::read(path, 1, Streams::AllowSlow).map_err(|error| unreadable(path, &error))?;
-    parse(&file::text_lossy(&bytes)).ok_or_else(|| CliError::Refused {
+    let text = file::read(path, 1, Streams::AllowSlow).and_then(|bytes| file::ascii_text(&bytes));
+    parse(&text.map_err(|error| unreadable(path, &error))?).ok_or_else(|| CliError::Refused {
         what: format!("{} is not a backup key", path.display()),
         hint: format!("give a copy of /{BACKUP_KEY}, which has a line that starts with AGE-SECRET-KEY-1"),
     })

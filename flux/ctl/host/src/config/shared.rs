@@ -172,7 +172,7 @@ fn read_text(layout: &Layout, key: &str, name: &str) -> Result<String, CliError>
     let path = layout.path(ETC).join(name);
     // The balancer accepts comments in any encoding in an htpasswd file.
     let decode =
-        |bytes: Vec<u8>| if key == "usersFile" { Ok(file::text_lossy(&bytes)) } else { file::text(&bytes) };
+        |bytes: Vec<u8>| if key == "usersFile" { file::ascii_text(&bytes) } else { file::text(&bytes) };
     fs::read(&path)
         .and_then(decode)
         .map_err(|error| CliError::Other(format!("cannot read {}: {error}", path.display())))
