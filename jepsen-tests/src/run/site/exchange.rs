@@ -56,6 +56,8 @@ pub(super) async fn get(
 pub(super) fn body_bytes(kind: Kind, id: u64) -> usize {
     match kind {
         _ if kind.is_idempotent() || kind.is_grpc() => 0,
+        // A balancer keeps no copy of the body of a POST, so it can only repeat one without a body by mistake.
+        Kind::FatalPost => 0,
         Kind::Upload => (kind.intervals() + 1) * UPLOAD_PART_BYTES,
         _ if id.is_multiple_of(3) => 3_000,
         _ => 1,
