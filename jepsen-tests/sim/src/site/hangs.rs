@@ -81,7 +81,14 @@ pub async fn judge_one(site: Rc<Site>) {
     site.count("hangs judged");
     if site.one_in(3) && !copy.is_broken() {
         set_condition(&site, &copy, Condition::Busy);
+        let is_registered = || rules::own_status(&site, &copy).is_some();
+        let was_registered = is_registered();
         check_spared(&site, "it completes requests").await;
+        // A replaced copy keeps running, so only its record shows the replacement.
+        if was_registered && !is_registered() {
+            site.checker
+                .violated(format!("Replaced: {} is replaced, although it completes requests", copy.id));
+        }
     } else if site.one_in(2) && !service.stops_first {
         service.condition.set(Condition::Hung);
         servers(&site).iter().for_each(|copy| set_condition(&site, copy, Condition::Hung));

@@ -110,6 +110,7 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     // Few sites have the balancers of hosts that these two need.
     play_one_in(1, &mut world, &site, scenes::rejoin_after_drain(site.clone())).await;
     play_one_in(1, &mut world, &site, scenes::upgrade_with_silent_successor(site.clone())).await;
+    play_one_in(3, &mut world, &site, scenes::stop_first_while_lost(site.clone())).await;
     if site.one_in(6) && !world.has_failed() {
         scenes::rewind_during_trial(&world.cluster, &site).await;
     }

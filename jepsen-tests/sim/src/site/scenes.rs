@@ -228,6 +228,30 @@ pub async fn upgrade_with_silent_successor(site: Rc<Site>) {
     await_release(&site, service).await;
 }
 
+/// Asks for a deploy that stops first while a balancer is lost. That balancer would not learn of the new copies.
+pub async fn stop_first_while_lost(site: Rc<Site>) {
+    let (Some(service), [balancer, _]) = (overlapping_service(&site), &site.proxies[..]) else { return };
+    sleep(RECONNECT_TIME * 2).await;
+    site.note(balancer.party, "it is lost when a deploy that stops first is requested");
+    let is_used =
+        |copy: &&Rc<ServiceCopy>| Rc::ptr_eq(&copy.unit.service, service) && rules::can_pick(balancer, copy);
+    let used = Vec::from_iter(site.copies.borrow().iter().filter(is_used).cloned());
+    site.links.set_fault(balancer.party, Some(LinkFault::Cut));
+    let absence = async {
+        sleep(rules::LOST_TIME).await;
+        service.exclusive_versions.borrow_mut().insert("good890".to_owned());
+        begin_release(service, false);
+        operator::ctl(&site, &format!("deploy {} good890 --hold 2s --stop-first", service.name)).await;
+        if let Some(copy) = used.iter().find(|copy| copy.is_signalled.get()) {
+            let number = balancer.party.0;
+            site.checker.violated(format!("Drained: {} is stopped, but lb-{number} is lost", copy.id));
+        }
+    };
+    balancer.faults.during(absence).await;
+    site.links.set_fault(balancer.party, None);
+    await_release(&site, service).await;
+}
+
 /// Returns the registry to the time before a running deploy, while a balancer that uses the new version is cut off.
 /// The checker cannot follow that, so the run ends with this scene.
 pub async fn rewind_during_trial(cluster: &Cluster, site: &Site) {
