@@ -45,7 +45,6 @@ RULES_BEYOND_SCHEMA = (
     r"^problems: has a key above \d+ bytes",
     r"^message: must have at most \d+ bytes",
     r'is "\d{20}"; expected a smaller number',
-    r"^\w+\[\d+\]\S*: number too large to fit in target type",
     "the maximum is 100 years",
     "node ids start at 1",
     # The syntax of URLs, Unicode spaces, and reserved names.

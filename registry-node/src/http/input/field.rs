@@ -116,6 +116,9 @@ impl Field<'_> {
             _ if self.accepts(1_000) => match number(value.text().trim()) {
                 Some(number) if number.is_u64() => "a smaller number",
                 Some(_) => "a number that is not negative",
+                None if value.text().trim().parse().is_ok_and(|it: f64| it >= u64::MAX as f64) => {
+                    "a smaller number"
+                }
                 None if is_time => "a whole number of milliseconds, such as 30000",
                 None => "a whole number, without a unit or separators",
             }

@@ -96,7 +96,7 @@ fn errors_name_the_field_the_value_and_the_fix() {
         MALFORMED port: is 80.5; expected a whole number, without a unit or separators
         MALFORMED port: is -1; expected a number that is not negative
         MALFORMED port: is 4294967296; expected a smaller number
-        MALFORMED regRev: is 1e999; expected a whole number, without a unit or separators
+        MALFORMED regRev: is 1e999; expected a smaller number
         MALFORMED port: is empty; expected a whole number, without a unit or separators
         MALFORMED port: is true; expected a whole number, without a unit or separators
         MALFORMED weight: is "1.000"; expected a whole number, without a unit or separators
