@@ -33,7 +33,7 @@ async fn targets_are_modules_of_flux() {
     let mut watch = client.watch(Some("pay"));
     crate::within_deadline("the first update", watch.next()).await;
     let targets = || TARGETS.lock().expect("not poisoned").clone();
-    for target in ["flux::registration::task", "flux::watch"] {
+    for target in ["flux::instances::registration::task", "flux::instances::watch"] {
         eventually(target, crate::DEADLINE, async || targets().contains(target)).await;
     }
     assert!(!targets().iter().any(|target| target.starts_with("flux_client")), "{:?}", targets());

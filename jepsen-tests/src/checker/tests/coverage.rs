@@ -256,6 +256,6 @@ fn only_expected_rule_satisfies_expectation() {
         wrong.proof(&rules).map(|violation| violation.rule.to_string())
     };
     assert_eq!(proof(&["S2"]).as_deref(), Some("S2"));
-    assert_eq!(proof(&["B8", "S2"]).as_deref(), Some("S2"));
-    assert_eq!(proof(&["B8"]), None);
+    assert_eq!(proof(&["D1", "S2"]).as_deref(), Some("S2"));
+    assert_eq!(proof(&["D1"]), None);
 }

@@ -145,7 +145,11 @@ fn up_for_its_successor_may_end_the_drain_of_a_copy() {
     let beside = |version| Site::new().set_status(10, WEB_2, "drain").copy(Web, 2, version, 20);
     beside("v2").served(40, WEB_2).gives("True");
     beside("v2").set_status(30, 3, "up").served(40, WEB_2).gives("");
-    beside("v1").set_status(30, 3, "up").served(40, WEB_2).gives("True");
+    // A copy of the same release is a successor only if the host has no other slot.
+    let mut same_release = beside("v1").set_status(30, 3, "up").served(40, WEB_2);
+    same_release.gives("");
+    same_release.0.layout.placements[0].copies = 2;
+    same_release.gives("True");
 }
 
 #[test]
