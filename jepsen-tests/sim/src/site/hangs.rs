@@ -54,8 +54,7 @@ fn set_condition(site: &Site, copy: &ServiceCopy, condition: Condition) {
 
 /// Returns the copies of the first service, which is never a worker.
 fn servers(site: &Site) -> Vec<Rc<ServiceCopy>> {
-    let is_server = |copy: &&Rc<ServiceCopy>| Rc::ptr_eq(&copy.unit.service, &site.services[0]);
-    site.copies.borrow().iter().filter(is_server).cloned().collect()
+    site.copies_of_service(&site.services[0])
 }
 
 /// Lets one copy at a time hang and recover, until the calm. The other rules judge what the supervisor does about it.

@@ -172,9 +172,7 @@ pub async fn rejoin_after_drain(site: Rc<Site>) {
     }
     sleep(RECONNECT_TIME * 2).await;
     site.note(balancer.party, "it stops, and rejoins without a new catalog while a deploy drains a copy");
-    let old = Vec::from_iter(
-        site.copies.borrow().iter().filter(|it| Rc::ptr_eq(&it.unit.service, service)).cloned(),
-    );
+    let old = site.copies_of_service(service);
     let absence = async {
         balancer.process.borrow().iter().for_each(|(_, signals)| signals.stop.cancel());
         if !until(|| rules::recorded_phases(&site, balancer) == [Phase::Stopped]).await {
@@ -233,9 +231,8 @@ pub async fn stop_first_while_lost(site: Rc<Site>) {
     let (Some(service), [balancer, _]) = (overlapping_service(&site), &site.proxies[..]) else { return };
     sleep(RECONNECT_TIME * 2).await;
     site.note(balancer.party, "it is lost when a deploy that stops first is requested");
-    let is_used =
-        |copy: &&Rc<ServiceCopy>| Rc::ptr_eq(&copy.unit.service, service) && rules::can_pick(balancer, copy);
-    let used = Vec::from_iter(site.copies.borrow().iter().filter(is_used).cloned());
+    let mut used = site.copies_of_service(service);
+    used.retain(|copy| rules::can_pick(balancer, copy));
     site.links.set_fault(balancer.party, Some(LinkFault::Cut));
     let absence = async {
         sleep(rules::LOST_TIME).await;

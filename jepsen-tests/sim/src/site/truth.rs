@@ -292,6 +292,11 @@ impl Site {
         self.copies.borrow().iter().filter(|copy| Rc::ptr_eq(&copy.unit, unit)).cloned().collect()
     }
 
+    /// Returns the copies of `service` on all hosts, oldest first.
+    pub fn copies_of_service(&self, service: &Rc<Service>) -> Vec<Rc<ServiceCopy>> {
+        self.copies.borrow().iter().filter(|copy| Rc::ptr_eq(&copy.unit.service, service)).cloned().collect()
+    }
+
     pub fn listener_at(&self, address: &str) -> Option<Rc<ServiceCopy>> {
         self.copies.borrow().iter().find(|copy| copy.address == address && copy.listens()).cloned()
     }
