@@ -144,7 +144,7 @@ impl Supervision {
         self.report.send_modify(|request| request.leaving = true);
     }
 
-    /// Like [`Supervision::leave`], if nobody has asked for the stop. The registry then reports the host as missing.
+    /// Like [`Supervision::leave`], for a stop that was not requested. The registry then reports the host as missing.
     pub fn give_up(&self) {
         self.report.send_modify(|request| (request.leaving, request.gave_up) = (true, true));
     }

@@ -1,7 +1,6 @@
 //! What the leader remembers of the reports of the `registryctl run` processes.
 //!
-//! Reports are not replicated. A new leader knows whom to expect, because each supervisor names itself in the metadata of
-//! its instances.
+//! Reports are not replicated. A new leader finds the expected supervisors in the metadata of their instances.
 
 use std::{collections::BTreeMap, time::Duration};
 
