@@ -2,13 +2,15 @@
 
 import { HOSTILE, checkAccessibility, escaped, expect, follow, open, region, row, test } from "../fixtures.js";
 
-test("routes show their owner, address and state, and can be searched", async ({ page, cluster }) => {
+test("routes show their owner, address and state, and can be searched", async ({ page, cluster, register }) => {
+  // A service that has had a route stays out of the default pool, where other tests expect `hello`.
+  await register("blog-1", { service: "blog" });
   const set = (service, body) => cluster.api("PUT", `/v1/services/${encodeURIComponent(service)}/routes`, body);
   try {
-    await set("hello", { routes: ["hello.example.com", "example.com/hello"] });
+    await set("blog", { routes: ["blog.example.com", "example.com/blog"] });
     await set(HOSTILE, { routes: [JSON.stringify({ match: { host: "guarded.example.com" }, policy: "absent" })] });
     await open(page, cluster.nodes[0], "routes");
-    await expect(row(page, "hello.example.com")).toContainText(/hello.*registry.*served/);
+    await expect(row(page, "blog.example.com")).toContainText(/blog.*registry.*served/);
     await expect(row(page, "guarded.example.com")).toContainText(escaped(HOSTILE));
     await expect(row(page, "guarded.example.com")).toContainText(/failed.*absent/);
     await checkAccessibility(page, "routes");
@@ -18,12 +20,12 @@ test("routes show their owner, address and state, and can be searched", async ({
     await follow(row(page, "guarded.example.com").getByRole("link").last());
     await expect(region(page, "Routes")).toContainText("guarded.example.com");
 
-    await open(page, cluster.nodes[0], "services/hello");
-    const address = region(page, "Routes").getByRole("link", { name: "example.com:" }).first();
-    await expect(address).toHaveAttribute("href", /^http:\/\/example\.com:\d+\/hello$/);
+    await open(page, cluster.nodes[0], "services/blog");
+    const address = region(page, "Routes").getByRole("link", { name: /^(http:\/\/)?example\.com:/ });
+    await expect(address).toHaveAttribute("href", /^http:\/\/example\.com:\d+\/blog$/);
     await checkAccessibility(page, "service-routes");
   } finally {
-    for (const service of ["hello", HOSTILE]) await set(service, { clearRoutes: true });
+    for (const service of ["blog", HOSTILE]) await set(service, { clearRoutes: true });
   }
 });
 
