@@ -309,6 +309,24 @@ Tables.WaitTable:
   rest:
     POST /v1/tables/{table}/wait: { id: waitTable, summary: Wait until a table is served, errors: [409] }
 
+Tables.Sync:
+  label: watch
+  grant: visible
+  limit: stream
+  custom: [grpc, rest]
+  sdk: null
+  rest:
+    GET /v1/sync:
+      id: sync
+      summary: Follow a participant's feed
+      description: A long poll, which returns the messages of the next step within about a second.
+      content:
+        application/json:
+          type: object
+          required: [messages]
+          properties:
+            messages: { type: array, items: { $ref: "#/components/schemas/SyncResponse" } }
+
 Tables.Report:
   label: acknowledge
   grant: balance

@@ -73,6 +73,7 @@ document:
           status: { type: integer }
           detail: { type: string, description: "A description, which may change between versions." }
           code: { type: string, description: "A stable code, such as `NOT_FOUND`." }
+          cause: { type: string, description: "Tells apart some refusals that have the same code, such as `host_taken`." }
           retryable: { type: boolean, description: The same call may succeed later. }
           had_no_effect: { type: boolean, description: "The call certainly changed nothing. If false, the outcome is unknown." }
           leader:
@@ -263,10 +264,9 @@ fields:
   WriteRowsRequest.why: *short
   WriteRowsRequest.client: *short
   RestoreRowsRequest.rows: { maxItems: 256 }
-  WaitTableRequest.feature: &feature { maxLength: 64 }
   WaitTableRequest.keys: { maxItems: 256, items: &key { maxLength: 1024 } }
   ListReportsRequest.prefix: *key
-  ReportRequest.features: &features { maxItems: 32, items: *feature }
+  ReportRequest.features: &features { maxItems: 32, items: { maxLength: 64 } }
   ReportRequest.listeners: *features
   TableProblem.key: *key
   TableProblem.reason: { maxLength: 512 }

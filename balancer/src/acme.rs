@@ -243,7 +243,10 @@ impl Acme {
             metrics.certificates.with_label_values(&[label]).set(count);
         }
         metrics.expiry.set((state.earliest_expiry_ms.unwrap_or(0) / 1_000) as i64);
-        participant.report(|report| report.set_problems(Table::Certificates, state.problems));
+        participant.report(|report| {
+            report.set_problems(Table::Certificates, state.problems);
+            report.set_notices(flux_records::Topic::Certificates, state.notices);
+        });
         self.save();
         let is_leased = self.view.statuses.values().any(|entry| entry.status.holder.is_some());
         match state.counts {

@@ -1,4 +1,4 @@
-//! The control task: watches the registry, checks the health of endpoints and publishes an immutable [`Table`].
+//! The control task: follows the registry's feed, checks the health of endpoints and publishes an immutable [`Table`].
 //!
 //! One task owns all state. It receives an input, applies it to [`state`], publishes the result and acknowledges it to the
 //! registry. Probes, name lookups and disk writes run in the background, and their results come back as inputs. The task runs on the control thread, so that
@@ -14,8 +14,8 @@ mod notes;
 mod obstacles;
 mod occupancy;
 pub mod outlier;
-mod own_gaps;
 mod pauses;
+mod pending_report;
 mod pools;
 pub mod probe;
 mod probing;
@@ -29,7 +29,6 @@ mod sessions;
 pub mod state;
 mod status;
 pub mod store;
-pub mod tables;
 pub mod tcp_ports;
 pub mod traffic;
 mod updates;
@@ -42,6 +41,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
+use flux_client::internal::{Feed, Position};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -56,12 +56,12 @@ use crate::telemetry::metrics::Metrics;
 use internal::InternalServices;
 use notes::Notes;
 use pauses::PauseTracker;
+use pending_report::PendingReport;
 use probe::Probes;
 use resolver::Resolver;
 use routes::RouteSources;
 use state::{Policy, ProbeResult, ProbeTicket, State};
 use store::Store;
-use tables::Tables;
 use tcp_ports::{OpenPorts, PortFailures};
 
 #[cfg(test)]
@@ -82,9 +82,8 @@ pub struct Control {
     state: State,
     client: flux_client::Client,
     participant: flux_client::Participant,
-    watch: flux_client::Watch,
-    settings: flux_client::SettingsWatch,
-    tables: Tables,
+    feed: Feed,
+    pending_report: PendingReport,
     sources: RouteSources,
     pauses: PauseTracker,
     notes: Notes,
@@ -93,9 +92,9 @@ pub struct Control {
     restored_cluster: Option<String>,
     open_ports: OpenPorts,
     port_failures: PortFailures,
-    /// The last revision from the watch, until it is acknowledged. That of a restored catalog is never acknowledged,
-    /// because it may belong to another cluster.
-    unacknowledged: Option<u64>,
+    /// The position of the feed's last step. That of a restored state is never acknowledged, because it may belong to another
+    /// cluster.
+    position: Option<Position>,
     discovery: DiscoveryStatus,
     reports: mpsc::Receiver<Report>,
     /// The ids of closed endpoints whose last request has ended.
@@ -144,12 +143,10 @@ pub struct Parts {
     pub readiness: Arc<crate::readiness::Readiness>,
     /// The health check settings.
     pub policy: Policy,
-    /// This balancer on the roster of deploy barriers. It provides the watch on the catalog.
+    /// This balancer on the roster of deploy barriers. It provides the feed.
     pub participant: flux_client::Participant,
-    /// The client that follows the registry's tables.
+    /// The client of the participant.
     pub client: flux_client::Client,
-    /// The watch on the service settings.
-    pub settings: flux_client::SettingsWatch,
     /// Failure reports from the workers.
     pub reports: mpsc::Receiver<Report>,
     /// Resolves the host names of instances.
@@ -178,25 +175,21 @@ impl Control {
     /// Creates the task, and publishes the cached catalog if there is one.
     pub fn new(parts: Parts) -> Control {
         let now = Instant::now();
-        let watch = match parts.routes.borrow().may_get_default_pool() {
-            true => parts.participant.watch_with_route_marks(),
-            false => parts.participant.watch(),
-        };
-        let mut tables = Tables::new(parts.client.clone(), parts.participant.clone());
-        tables.follow(flux_client::tables::Table::Pauses);
+        let feed = parts.participant.feed(parts.routes.borrow().may_get_default_pool());
+        // This precedes the first acknowledgement, or a barrier could pass without this balancer.
+        parts.participant.report(|report| report.follow_table(flux_client::tables::Table::Pauses));
         let discovery = DiscoveryStatus {
-            pauses_known: tables.refusal(flux_client::tables::Table::Pauses),
             received: Arc::default(),
             restored: Arc::default(),
             probed: Arc::default(),
-            status: watch.status(),
-            access_error: watch.access_error(),
+            status: feed.status(),
+            access_error: feed.access_error(),
             other_clusters: parts.participant.other_clusters(),
         };
         let (idle_sender, idle) = mpsc::channel(IDLE_SIGNALS_MAX);
         let (save_sender, save_receiver) = mpsc::channel(1);
         let mut control = Control {
-            sources: RouteSources::new(parts.store.clone(), parts.policy.hold),
+            sources: RouteSources::new(parts.policy.hold),
             state: State::new(parts.policy)
                 .with_queue(parts.pending_queue.clone())
                 .with_upstream_security(parts.networks, parts.tls)
@@ -205,7 +198,7 @@ impl Control {
             idle,
             resolver: parts.resolver,
             pending_queue: parts.pending_queue,
-            tables,
+            pending_report: PendingReport::default(),
             pauses: PauseTracker::new(&parts.name, parts.readiness),
             notes: Notes::default(),
             internal: InternalServices::default(),
@@ -213,9 +206,8 @@ impl Control {
             open_ports: parts.open_ports,
             port_failures: PortFailures::new(),
             participant: parts.participant,
-            watch,
-            settings: parts.settings,
-            unacknowledged: None,
+            feed,
+            position: None,
             discovery,
             reports: parts.reports,
             prober: parts.prober,
@@ -242,7 +234,6 @@ impl Control {
         };
         let routes = control.routes.borrow_and_update().clone();
         control.set_routes(routes, now);
-        control.restore_routes(now);
         control.restore();
         control
     }
@@ -288,7 +279,6 @@ impl Control {
         self.next_save = Instant::now();
         self.save();
         self.saving.join_next().await;
-        self.sources.finish().await;
     }
 
     /// Performs the work that is due: logs health changes, publishes and acknowledges a table, starts lookups and probes,
@@ -305,8 +295,7 @@ impl Control {
             self.next_sweep = now + PROBE_IDLE_TIMEOUT;
             self.prober.idle().close_unused(PROBE_IDLE_TIMEOUT);
         }
-        self.check_route_timers(now);
-        self.announce_catalog(now);
+        self.end_route_hold(now);
         self.state.tick(now);
         self.pauses.review(&mut self.state, now);
         // The tick may have removed instances with tags.

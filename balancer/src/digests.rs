@@ -33,11 +33,13 @@ pub async fn report(
         participant.report(|report| {
             report.set_notices(
                 Topic::Settings,
-                settings.iter().map(|(key, digest)| Notice::Setting { key, digest }),
+                settings
+                    .iter()
+                    .map(|(key, digest)| Notice::Setting { key: key.to_string(), digest: digest.clone() }),
             );
             report.set_notices(
                 Topic::Policies,
-                digests.iter().map(|(name, digest)| Notice::Policy { name, digest }),
+                digests.into_iter().map(|(name, digest)| Notice::Policy { name, digest }),
             );
         });
         tokio::time::sleep(INTERVAL).await;

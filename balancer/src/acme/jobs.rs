@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flux_client::certificates::{BalancerReport, Status, Topic};
+use flux_client::certificates::{BalancerReport, Status};
 use tokio::task::{AbortHandle, Id, JoinSet};
 use tracing::{debug, warn};
 
@@ -217,7 +217,7 @@ impl Jobs {
         self.next_reading = now + ROSTER_INTERVAL;
         let client = self.context.client.clone();
         self.reading.spawn(async move {
-            let balancers = Box::pin(client.certificate_reports(Topic::SealKeys)).await.ok()?;
+            let balancers = Box::pin(client.certificate_reports()).await.ok()?;
             Some(Roster { requested: now, balancers })
         });
     }

@@ -5,9 +5,8 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use flux_client::certificates::{ACCOUNT_PREFIX, STATUS_PREFIX, Status, seal_key_of};
-use flux_client::tables::{Problem, ProblemKind, Row, TableUpdate, notice_as_problem};
+use flux_client::tables::{Problem, ProblemKind, Row, TableUpdate};
 use flux_records::Notice;
-use flux_records::released_texts::PendingOrder;
 
 use super::rows::{self, RECORD_PREFIX, name_of};
 use super::schedule::Budget;
@@ -32,7 +31,7 @@ pub struct View {
     /// When the certificate file of a needed or excluded host expires.
     pub files: BTreeMap<String, u64>,
     /// The notices about listeners without `tls.auto`.
-    pub expired_files: Vec<(String, Problem)>,
+    pub expired_files: Vec<Notice>,
 }
 
 /// The row of a status.
@@ -47,6 +46,7 @@ pub struct Entry {
 #[derive(Default)]
 pub struct Report {
     pub problems: Vec<(String, Problem)>,
+    pub notices: Vec<Notice>,
     /// The number of names that are valid, failing and missing.
     pub counts: [i64; 3],
     pub earliest_expiry_ms: Option<u64>,
@@ -127,27 +127,37 @@ impl View {
             report.earliest_expiry_ms = report.earliest_expiry_ms.into_iter().chain(expiry).min();
             let (kind, reason) = match (is_served, own, error) {
                 (true, None, _) => continue,
-                (true, Some(own), _) => (ProblemKind::Notice, own.to_owned()),
+                (true, Some(own), _) => {
+                    report
+                        .notices
+                        .push(Notice::BlockedRenewal { host: name.to_owned(), reason: own.to_owned() });
+                    continue;
+                }
                 (false, Some(own), _) => (ProblemKind::Failed, own.to_owned()),
                 (false, None, Some(error)) => (ProblemKind::Pending, error.to_owned()),
                 (false, None, None) if is_limited && !self.statuses.contains_key(id) => {
                     (ProblemKind::Pending, Budget::EXHAUSTED.to_owned())
                 }
                 (false, None, None) if self.is_loaded => {
-                    (ProblemKind::Pending, PendingOrder { name }.to_string())
+                    report.notices.push(Notice::Ordering { host: name.to_owned() });
+                    (ProblemKind::Pending, format!("ordering {name}"))
                 }
                 (false, None, None) => (ProblemKind::Pending, NOT_LOADED.to_owned()),
             };
             report.problems.push((name.to_owned(), Problem { kind, reason }));
         }
-        let mut notices = vec![Notice::SealKeys { ids: keys.ids() }];
-        let unused = self.statuses.keys().filter(|id| !self.needed.contains(*id));
-        notices.extend(unused.map(|id| Notice::UnusedCertificate { id }));
-        notices.extend(self.excluded.iter().map(|(host, reason)| Notice::ExcludedHost { host, reason }));
-        notices
-            .extend(self.files.iter().map(|(host, &expires_ms)| Notice::ExpiringFile { host, expires_ms }));
-        report.problems.extend(notices.iter().map(notice_as_problem));
-        report.problems.extend(self.expired_files.iter().cloned());
+        let notices = &mut report.notices;
+        notices.push(Notice::SealKeys { ids: keys.ids().into_iter().map(str::to_owned).collect() });
+        for id in self.statuses.keys().filter(|id| !self.needed.contains(*id)) {
+            notices.push(Notice::UnusedCertificate { id: id.clone() });
+        }
+        for (host, &reason) in &self.excluded {
+            notices.push(Notice::ExcludedHost { host: host.clone(), reason: reason.to_owned() });
+        }
+        for (host, &expires_ms) in &self.files {
+            notices.push(Notice::ExpiringFile { host: host.clone(), expires_ms });
+        }
+        notices.extend(self.expired_files.iter().cloned());
         report
     }
 }

@@ -105,7 +105,7 @@ pub struct EndpointState {
     /// Whether a probe of this incarnation has passed. `verdict` may still be that of the previous one.
     pub is_verified: bool,
     /// Describes the last probe if it failed, as the reason for an unconfirmed ready barrier.
-    pub probe_failure: Option<String>,
+    pub probe_failure: Option<(flux_records::Cause, String)>,
     /// Set while the endpoint is draining and keeps its sticky sessions.
     pub sessions: Option<Box<KeptSessions>>,
     /// Set while the endpoint is draining and [admits TCP connections](crate::pool::HeldDrain). It is examined again then.

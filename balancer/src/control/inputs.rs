@@ -3,10 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flux_client::tables::Table;
-use futures_util::future::OptionFuture;
+use flux_client::internal::Step;
 use tokio::sync::oneshot;
-use tokio_util::sync::CancellationToken;
 
 use super::Control;
 use super::resolver::AddressChange;
@@ -18,9 +16,7 @@ use crate::route::Routes;
 const REPORTS_PER_STEP: usize = 256;
 
 pub(super) enum Input {
-    Update(flux_client::Update),
-    Settings(flux_client::Settings),
-    Table(flux_client::tables::TableUpdate),
+    Step(Box<Step>),
     Report(Report),
     Routes(Arc<Routes>),
     Probed(ProbeTicket, ProbeResult),
@@ -41,15 +37,8 @@ impl Control {
         // At the probe limit, a finishing probe wakes the loop, so the deadline is not needed.
         let due = if self.room_for_probes() > 0 { self.state.next_deadline() } else { None };
         let until = publish_at.into_iter().chain(due).min();
-        let refusal =
-            Some(Table::Routes).filter(|_| self.sources.is_waiting()).map(|table| self.tables.refusal(table));
-        let refusal =
-            refusal.filter(|refusal| !refusal.is_cancelled()).map(CancellationToken::cancelled_owned);
         tokio::select! {
-            Some(()) = OptionFuture::from(refusal) => Input::Time,
-            update = self.watch.next() => Input::Update(update),
-            settings = self.settings.next() => Input::Settings(settings),
-            update = self.tables.next() => Input::Table(update),
+            step = self.feed.next() => Input::Step(Box::new(step)),
             Some(report) = self.reports.recv() => Input::Report(report),
             Ok(()) = self.routes.changed() => Input::Routes(self.routes.borrow_and_update().clone()),
             Some(Ok((ticket, result))) = self.probes.join_next() => Input::Probed(ticket, result),
@@ -65,9 +54,7 @@ impl Control {
     pub(super) fn handle(&mut self, input: Input) {
         let now = Instant::now();
         match input {
-            Input::Update(update) => self.apply_update(update, now),
-            Input::Settings(settings) => self.apply_settings(settings),
-            Input::Table(update) => self.apply_table(update, now),
+            Input::Step(step) => self.apply_step(*step, now),
             Input::Report(report) => {
                 self.state.report(report, now);
                 for _ in 1..REPORTS_PER_STEP {

@@ -14,7 +14,7 @@ use crate::refusals::Refusals;
 use crate::table::Table;
 
 /// The most notes, and the most expired instances, that the registry gets. It lists no more instances.
-pub const NOTES_MAX: usize = 1_000;
+const NOTES_MAX: usize = 1_000;
 
 /// The most services whose counts of refused requests are among those notes.
 const COUNTS_MAX: usize = NOTES_MAX / 2;
@@ -112,16 +112,20 @@ impl Notes {
     }
 
     /// Returns all notices of [`Topic::Traffic`](flux_records::Topic::Traffic).
-    pub fn notices<'a>(&self, expired: impl Iterator<Item = &'a Record>) -> Vec<Notice<'_>> {
+    pub fn notices<'a>(&self, expired: impl Iterator<Item = &'a Record>) -> Vec<Notice> {
         let mut notices = Vec::new();
         for (service, &(count, _)) in self.refused.iter().take(COUNTS_MAX) {
-            notices.push(Notice::Refused { service, count });
+            notices.push(Notice::Refused { service: service.clone(), count });
         }
         for ((service, id), reason) in &self.reasons {
-            notices.push(Notice::LessTraffic { service, id, reason });
+            notices.push(Notice::LessTraffic {
+                service: service.to_string(),
+                id: id.to_string(),
+                reason: reason.clone(),
+            });
         }
         for (service, detail) in &self.lasting {
-            notices.push(Notice::Overloaded { service, detail });
+            notices.push(Notice::Overloaded { service: service.to_string(), detail: detail.clone() });
         }
         for record in expired.take(NOTES_MAX) {
             let Record { id, service, incarnation: reg_rev, weight, url, version, .. } = record.clone();
@@ -150,7 +154,7 @@ mod tests {
             let is_reported = notes
                 .notices(std::iter::empty())
                 .iter()
-                .any(|it| matches!(it, Notice::Overloaded { service: "web", .. }));
+                .any(|it| matches!(it, Notice::Overloaded { service, .. } if service == "web"));
             assert_eq!(is_reported, (9..21).contains(&second), "after {second} s");
         }
     }

@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flux_records::Cause;
 use tokio::sync::mpsc;
 
 use super::endpoint_set::EndpointSet;
@@ -30,7 +31,7 @@ const RECOUNT_INTERVAL: Duration = Duration::from_millis(100);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Obstacle {
     /// The instance is up, but a route for it is rejected, or one selects it and it is not known to be healthy.
-    NotReady(String),
+    NotReady(Cause, String),
     /// The instance is not up, but has or may still get requests.
     InUse(String),
 }
@@ -203,16 +204,16 @@ impl Obstacles {
                 if let Some((stored, tags)) = self.rejections.get(&*record.service) {
                     let stored = stored.as_ref().filter(|stored| record.incarnation > stored.since);
                     if let Some(reason) = tags.get(id).or(stored.map(|stored| &stored.reason)) {
-                        return Some(Obstacle::NotReady(reason.clone()));
+                        return Some(Obstacle::NotReady(Cause::RouteRejected, reason.clone()));
                     }
                 }
-                let reason = member.not_ready_reason()?;
+                let (cause, reason) = member.not_ready_reason()?;
                 let is_selected = routes
                     .selectors_of(&member.endpoint.service)
                     .filter(|s| s.service.is_some() || !routes.is_only_named(&record.service))
                     .any(|s| s.matches(&record.service, &record.version))
                     || routes.subsets_of(&member.endpoint.service).any(|(subset, _)| record.is_in(subset));
-                return is_selected.then_some(Obstacle::NotReady(reason));
+                return is_selected.then_some(Obstacle::NotReady(cause, reason));
             }
             if member.held_drain_check.is_some() {
                 return Some(Obstacle::InUse("its TCP connections are still in use".into()));

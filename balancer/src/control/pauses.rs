@@ -15,9 +15,8 @@ use flux_records::drain::HostDrain;
 use flux_records::{Pause, PauseOwner};
 use tracing::{info, warn};
 
-use super::own_gaps::OwnGaps;
+use super::pending_report::PendingReport;
 use super::state::State;
-use super::tables::Tables;
 use crate::pause::{Gaps, Mode};
 use crate::readiness::Readiness;
 
@@ -38,7 +37,6 @@ pub struct PauseTracker {
     rows: Rows,
     /// They last for seconds, so the cache on disk omits them.
     gaps: Gaps,
-    own_gaps: OwnGaps,
     /// The key of the row that drains this balancer's host.
     drain_key: String,
     /// The addresses of every drained host, by the key of its row.
@@ -49,8 +47,6 @@ pub struct PauseTracker {
     /// The pauses that the registry does not know since a rollback, each with its latest end. Their services may be between
     /// two copies.
     lost: BTreeMap<String, Instant>,
-    /// Whether the registry has sent the table.
-    pub has_arrived: bool,
 }
 
 impl PauseTracker {
@@ -60,13 +56,11 @@ impl PauseTracker {
         PauseTracker {
             rows,
             gaps: Gaps::new(),
-            own_gaps: OwnGaps::default(),
             drain_key: HostDrain::key(name),
             drained_hosts,
             readiness,
             busy,
             lost,
-            has_arrived: false,
         }
     }
 
@@ -86,17 +80,14 @@ impl PauseTracker {
     }
 
     /// Applies an update from the registry. Returns whether a row has changed. With `history_lost`, the registry
-    /// lacks the history of the present rows. `catalog_revision` is that of the registry when it sent the update.
+    /// lacks the history of the present rows.
     pub fn apply(
         &mut self,
         update: TableUpdate,
         history_lost: bool,
-        catalog_revision: u64,
         state: &mut State,
-        tables: &mut Tables,
+        report: &mut PendingReport,
     ) -> bool {
-        self.has_arrived = true;
-        let held = (state.revision() < catalog_revision).then(|| self.held());
         let mut changes = update.rows;
         if update.reset {
             self.gaps.clear();
@@ -113,7 +104,7 @@ impl PauseTracker {
             }
             let row = row.map(|row| String::from_utf8_lossy(&row.value).into_owned());
             if HostDrain::host_of(&service).is_some() {
-                self.note_host(&service, row.as_ref(), tables);
+                self.note_host(&service, row.as_ref(), report);
             }
             if row.as_ref() == self.rows.get(&service) {
                 continue;
@@ -145,41 +136,20 @@ impl PauseTracker {
                 self.busy.insert(service.clone());
                 self.rows.insert(service, row);
             } else {
-                tables.set_problem(Table::Pauses, &service, None);
+                report.set_problem(Table::Pauses, &service, None);
                 self.busy.remove(&service);
                 self.rows.remove(&service);
             }
         }
-        if let Some(held) = held {
-            for service in held.difference(&self.held()) {
-                self.own_gaps.await_catalog(service, catalog_revision, Instant::now());
-            }
-        }
-        self.publish_gaps(state);
+        state.set_gaps(&self.gaps);
         has_changed
     }
 
-    /// Returns the services for which the registry has a row.
-    fn held(&self) -> BTreeSet<String> {
-        let paused = self.rows.keys().filter(|key| **key != self.drain_key).cloned();
-        paused.chain(self.gaps.iter().map(|service| service.to_string())).collect()
-    }
-
-    /// Begins a gap for each service with a standby. Call it at a new catalog.
-    pub fn await_settings(&mut self, state: &mut State, now: Instant) {
-        state.services_with_standby().for_each(|service| self.own_gaps.await_settings(service, now));
-        self.publish_gaps(state);
-    }
-
-    fn publish_gaps(&self, state: &mut State) {
-        state.set_gaps(&self.gaps.iter().chain(self.own_gaps.services()).cloned().collect());
-    }
-
-    fn note_host(&mut self, key: &str, row: Option<&String>, tables: &mut Tables) {
+    fn note_host(&mut self, key: &str, row: Option<&String>, report: &mut PendingReport) {
         if let Some(drain) = row.map(|row| HostDrain::decode(row.as_bytes())).filter(HostDrain::is_drained) {
             self.drained_hosts.insert(key.to_owned(), drain.addresses);
         } else if self.drained_hosts.remove(key).is_some() {
-            tables.set_problem(Table::Pauses, key, None);
+            report.set_problem(Table::Pauses, key, None);
         }
     }
 
@@ -215,9 +185,6 @@ impl PauseTracker {
     /// Ends the lost pauses that are no longer needed, or have lasted long enough. Applies the drains of hosts to expired instances.
     pub fn review(&mut self, state: &mut State, now: Instant) {
         self.drained_hosts.values().for_each(|addresses| state.forget_dropped_at(addresses));
-        if self.own_gaps.review(state.revision(), now) {
-            self.publish_gaps(state);
-        }
         self.lost.retain(|service, end| {
             let lasts = now < *end && !state.has_healthy_endpoint(service);
             if !lasts {
@@ -229,7 +196,7 @@ impl PauseTracker {
     }
 
     /// Reports the requests that are still in flight. The workers must have the table of `state`.
-    pub fn count(&mut self, state: &State, tables: &mut Tables) {
+    pub fn count(&mut self, state: &State, report: &mut PendingReport) {
         // An instance whose lease has expired has no barrier of its own, so that of its host's row must wait for it.
         let unregistered = |key: &String| {
             let id = state.busy_without_record(self.drained_hosts.get(key)?)?;
@@ -237,7 +204,7 @@ impl PauseTracker {
         };
         for key in self.drained_hosts.keys().filter(|key| **key != self.drain_key) {
             let problem = unregistered(key).map(|reason| Problem { kind: ProblemKind::Pending, reason });
-            tables.set_problem(Table::Pauses, key, problem);
+            report.set_problem(Table::Pauses, key, problem);
         }
         self.busy.retain(|service| {
             let reason = if *service == self.drain_key {
@@ -255,7 +222,7 @@ impl PauseTracker {
             // Visitors may come back, and a repeated `hosts drain` must know that.
             let is_busy = reason.is_some() || (*service == self.drain_key && self.readiness.is_out());
             let problem = reason.map(|reason| Problem { kind: ProblemKind::Pending, reason });
-            tables.set_problem(Table::Pauses, service, problem);
+            report.set_problem(Table::Pauses, service, problem);
             is_busy
         });
     }

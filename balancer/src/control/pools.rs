@@ -12,7 +12,7 @@ use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Policy};
 use super::record::{Deploys, PreviousTraffic, Traffic};
 use crate::pause::{Gaps, Mode, Pause, Pauses};
-use crate::pool::{Deploy, Pool, Split, Splits};
+use crate::pool::{Pool, Split, Splits};
 use crate::route::{Routes, Selector};
 use crate::table::Table;
 
@@ -233,16 +233,7 @@ impl Pools {
             let count = endpoints.matching(&whole).count();
             if count > 0 {
                 let deploy = self.deploys.get(&**service);
-                let is_up = |version: &str| {
-                    endpoints.matching(&whole).any(|it| it.record.version == version && it.is_up())
-                };
-                // The settings may arrive before the catalog, so a version serves until its successor can take over.
-                let has_begun = |standby: &&Deploy| {
-                    before.as_ref().is_some_and(|split| split.standby.as_ref() == Some(&standby.new))
-                        || is_up(&standby.old)
-                        || !is_up(&standby.new)
-                };
-                let barred = deploy.filter(|it| it.is_standby).filter(has_begun).map(|it| it.new.as_str());
+                let barred = deploy.filter(|deploy| deploy.is_standby).map(|deploy| deploy.new.as_str());
                 let previous = self.previous_traffic.get(&**service).map_or(&[][..], Vec::as_slice);
                 let rule = flux_client::rotation::VersionRule { shares, previous, barred };
                 let deploy = deploy.filter(|it| !it.is_standby).cloned();

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use flux_client::certificates::NEW_ROUTES;
+use flux_client::tables::{Problem, ProblemKind, Table};
 use flux_records::deadline::DrainDeadline;
 use flux_records::{Notice, Topic};
 
@@ -19,10 +21,6 @@ const BUILD_PAUSE_MAX: Duration = Duration::from_millis(30);
 impl Control {
     /// Returns the earliest time at which to publish the changes.
     pub(super) fn table_due(&self) -> Instant {
-        // Until the stored routes arrive, the default pool would get their requests.
-        if self.sources.has_default_pool() && self.sources.is_waiting() && !self.discovery.is_known() {
-            return self.next_check;
-        }
         self.state.awaits_probes_until().map_or(self.next_table, |until| until.max(self.next_table))
     }
 
@@ -40,7 +38,7 @@ impl Control {
             self.published_routes.send_replace(routes);
             self.update_tcp_ports();
             if !self.published_routes.is_closed() {
-                self.tables.await_certificates();
+                self.await_certificates();
             }
         }
         self.pending_queue.changed();
@@ -48,14 +46,17 @@ impl Control {
         self.next_table = Instant::now() + (begun.elapsed() * BUILD_PAUSE_FACTOR).min(BUILD_PAUSE_MAX);
     }
 
-    /// Publishes the first catalog from the registry, once the stored routes are there too.
-    pub(super) fn announce_catalog(&mut self, now: Instant) {
-        let is_first = self.unacknowledged.is_some() && !self.discovery.received.initialized();
-        if is_first && !self.awaits_routes(now) {
-            self.publish();
-            let _ = self.discovery.received.set(());
-            self.update_probed();
-        }
+    /// Holds back the barriers for certificates until the `acme` task has reported on the hosts of new routes.
+    fn await_certificates(&self) {
+        let problem = Problem { kind: ProblemKind::Pending, reason: "reading the new routes".to_owned() };
+        self.participant.report(|report| report.set_problem(Table::Certificates, NEW_ROUTES, Some(problem)));
+    }
+
+    /// Publishes the first state from the registry.
+    pub(super) fn announce_catalog(&mut self) {
+        self.publish();
+        let _ = self.discovery.received.set(());
+        self.update_probed();
     }
 
     /// Sets the `probed` flag once no endpoint of the table awaits a check. It may scan all endpoints, so it runs
@@ -79,14 +80,7 @@ impl Control {
         let Some(obstacles) = self.state.take_obstacles(now) else { return };
         // An idle connection could delay the shutdown of a drained instance.
         self.state.take_closed().iter().for_each(|address| self.prober.idle().close(address));
-        self.pauses.count(&self.state, &mut self.tables);
-        // A service in the cache may have become internal since.
-        if self.pauses.has_arrived && (self.internal.has_settings() || self.discovery.received.initialized())
-        {
-            self.discovery.pauses_known.cancel();
-        }
-        // Without the stored routes, their instances would count as ready.
-        let revision = self.unacknowledged.take_if(|_| self.discovery.received.initialized());
+        self.pauses.count(&self.state, &mut self.pending_report);
         let has_findings =
             self.state.take_findings().map(|it| self.notes.update(it, &self.table.load(), now)).is_some();
         let has_expiries = self.state.take_expired_changed();
@@ -96,31 +90,30 @@ impl Control {
         let table = self.table.load();
         let long_timeouts = self.state.draining_services().into_iter().filter_map(|service| {
             let timeout = table.routes.response_timeout(service);
-            (timeout > DrainDeadline::default().duration())
-                .then_some(Notice::ResponseTimeout { service, timeout })
+            (timeout > DrainDeadline::default().duration()).then(|| Notice::ResponseTimeout {
+                service: service.to_string(),
+                timeout_ms: timeout.as_millis() as u64,
+            })
         });
         let cuts = self.state.endpoints_with_cuts().map(|endpoint| Notice::Cut {
-            service: &endpoint.service,
-            id: &endpoint.id,
+            service: endpoint.service.to_string(),
+            id: endpoint.id.to_string(),
             count: endpoint.cut_count(),
         });
         self.participant.report(|report| {
             report.set_notices(Topic::Drains, long_timeouts.chain(cuts));
             for (id, obstacle) in obstacles {
                 match obstacle {
-                    Some(Obstacle::NotReady(reason)) => report.not_ready(id, reason),
+                    Some(Obstacle::NotReady(cause, reason)) => report.not_ready(id, cause, reason),
                     Some(Obstacle::InUse(reason)) => report.in_use(id, reason),
                     None => report.clear(id),
                 }
             }
-            if let Some(revision) = revision {
-                report.set_revision(revision);
-            }
-            report.set_settings_revision(table.settings_revision);
+            self.position.iter().for_each(|position| report.set_position(position));
             if let Some(notes) = notes {
                 report.set_notices(Topic::Traffic, notes);
             }
-            self.tables.acknowledge(report);
+            self.pending_report.move_to(report);
         });
     }
 }

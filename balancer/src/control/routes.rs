@@ -4,7 +4,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flux_client::internal::Feed;
 use flux_client::tables::{Table, TableUpdate};
 use flux_records::Notice;
 use tracing::{info, warn};
@@ -12,16 +11,14 @@ use tracing::{info, warn};
 use super::Control;
 use super::record::{Change, Event, Record};
 use super::route_history::RouteHistory;
-use super::store::Store;
+use super::store::RouteRows;
 use super::withheld::Withheld;
 use crate::route::Routes;
 
-mod cache;
 mod merged;
 mod stored;
 mod tagged;
 
-use cache::Cache;
 use merged::Merged;
 use stored::{Stored, service_of};
 use tagged::Tagged;
@@ -29,8 +26,8 @@ use tagged::Tagged;
 #[cfg(test)]
 mod tests;
 
-/// How long a balancer that can do without the stored routes waits for them.
-const STORED_ROUTES_WAIT: Duration = Duration::from_secs(3);
+/// Up to this many stored routes, a change is saved at once. A larger table gets the usual pause between saves.
+const SAVED_AT_ONCE_MAX: usize = 1_000;
 
 /// With more selectors than this, the registry is told that all instances are selected. Their list is sent as a whole.
 const SELECTORS_REPORTED_MAX: usize = 1000;
@@ -42,13 +39,6 @@ pub struct RouteSources {
     tagged: Tagged,
     /// The last instances with route tags of each paused service. Their routes outlast them until it resumes.
     last_tagged: HashMap<Arc<str>, Vec<Record>>,
-    cache: Option<Cache>,
-    /// Whether the stored routes are followed, but have not arrived.
-    is_waiting: bool,
-    /// When to stop waiting for them.
-    wait_until: Option<Instant>,
-    /// The file's routes, if they take effect when the wait ends.
-    next_file: Option<Arc<Routes>>,
     /// When to drop the stored routes that a registry with a new, empty table does not have.
     hold_until: Option<Instant>,
     hold: Duration,
@@ -60,16 +50,12 @@ pub struct RouteSources {
 
 impl RouteSources {
     /// Starts without routes. If the registry loses its data, the stored routes are kept for `hold`.
-    pub fn new(store: Option<Store>, hold: Duration) -> RouteSources {
+    pub fn new(hold: Duration) -> RouteSources {
         RouteSources {
             merged: Merged::default(),
             stored: Stored::default(),
             tagged: Tagged::default(),
             last_tagged: HashMap::new(),
-            cache: store.map(Cache::start),
-            is_waiting: false,
-            wait_until: None,
-            next_file: None,
             hold_until: None,
             revision: None,
             hold,
@@ -103,16 +89,9 @@ impl RouteSources {
         self.merged.routes.has_default_pool()
     }
 
-    /// Whether the stored routes are followed, but have not arrived.
-    pub fn is_waiting(&self) -> bool {
-        self.is_waiting
-    }
-
-    /// Waits until the stored routes are saved.
-    pub async fn finish(self) {
-        if let Some(cache) = self.cache {
-            cache.finish().await;
-        }
+    /// Returns the stored routes, whether or not the file takes them.
+    pub fn rows(&self) -> &RouteRows {
+        self.stored.rows()
     }
 }
 
@@ -124,20 +103,10 @@ impl Control {
     /// Applies the routes of the file.
     pub(super) fn set_routes(&mut self, file: Arc<Routes>, now: Instant) {
         let sources = &mut self.sources;
-        let is_following = takes_stored(&sources.merged.routes) || sources.next_file.take().is_some();
-        if !takes_stored(&file) {
-            self.tables.unfollow(Table::Routes);
-            sources.stored.clear(&mut sources.merged);
-            (sources.is_waiting, sources.hold_until) = (false, None);
-        } else if !is_following {
-            self.tables.follow(Table::Routes);
-            (sources.is_waiting, sources.wait_until) = (true, None);
-        }
-        if sources.is_waiting && !takes_stored(&sources.merged.routes) && self.discovery.is_known() {
-            // Until then, the requests for stored routes would get 404.
-            sources.next_file = Some(file);
-            return;
-        }
+        self.participant.report(|report| match takes_stored(&file) {
+            true => report.follow_table(Table::Routes),
+            false => report.unfollow_table(Table::Routes),
+        });
         let formats = sources.merged.formats();
         let before = sources.merged.replace_file(&file);
         sources.stored.reinstall(&before, &mut sources.merged);
@@ -153,54 +122,26 @@ impl Control {
         self.merge_routes(now);
     }
 
-    /// Whether the first catalog, or a file that turns on `registryRoutes`, must still wait for the stored routes.
-    ///
-    /// A registry without a quorum sends its catalog, but no routes. A balancer that has saved nothing would then attract
-    /// visitors and respond with 404, so it gives up only if the registry refuses the routes.
-    pub(super) fn awaits_routes(&mut self, now: Instant) -> bool {
-        let sources = &mut self.sources;
-        if !sources.is_waiting {
-            return false;
+    /// Applies the stored routes that an earlier process has saved.
+    pub(super) fn restore_routes(&mut self, rows: &RouteRows) {
+        let RouteSources { stored, merged, history, .. } = &mut self.sources;
+        for (key, json) in rows {
+            stored.put(key, json, merged);
+            // The saved evidence names the cluster, unless an earlier release has written the file.
+            history.note(service_of(key), "", stored.is_protected(key));
         }
-        let until = *sources.wait_until.get_or_insert_with(|| {
-            info!("waiting for the stored routes, which the registry sends only with a quorum");
-            now + self.tables.lengthen(STORED_ROUTES_WAIT)
-        });
-        let can_do_without = self.discovery.is_known() || self.tables.refusal(Table::Routes).is_cancelled();
-        if can_do_without && until <= now {
-            warn!("the registry has not sent its routes; continuing without them until it does");
-            sources.is_waiting = false;
-        }
-        sources.is_waiting
-    }
-
-    /// Loads the stored routes that an earlier process saved.
-    pub(super) fn restore_routes(&mut self, now: Instant) {
-        let Some(store) = self.store.as_ref().filter(|_| self.sources.is_waiting) else { return };
-        match store.load_routes() {
-            Ok(rows) if rows.is_empty() => {}
-            Ok(rows) => {
-                info!(routes = rows.len(), "stored routes restored from disk");
-                let RouteSources { stored, merged, history, .. } = &mut self.sources;
-                for (key, json) in &rows {
-                    stored.put(key, json, merged);
-                    // The saved catalog names the cluster, unless it is older than the route.
-                    history.note(service_of(key), "", stored.is_protected(key));
-                }
-                self.merge_routes(now);
-            }
-            Err(error) => warn!(%error, "cannot read the saved routes; starting without them"),
+        if !rows.is_empty() {
+            info!(routes = rows.size(), "stored routes restored from disk");
+            self.merge_routes(Instant::now());
         }
     }
 
-    /// Applies a change of the registry's table of routes.
-    pub(super) fn apply_routes(&mut self, mut update: TableUpdate, now: Instant) {
-        self.sources.is_waiting = false;
+    /// Applies a change of the registry's table of routes. With `history_lost`, the registry lacks the present routes' history.
+    pub(super) fn apply_routes(&mut self, mut update: TableUpdate, history_lost: bool, now: Instant) {
         let cluster_id = update.position.cluster_id.clone();
-        let replaces_restored =
-            self.sources.revision.is_none() && self.was_restored_from_other_than(&cluster_id);
-        self.withhold_routes(&mut update, now);
-        let RouteSources { stored, merged, cache, hold, hold_until, history, .. } = &mut self.sources;
+        let replaces_restored = self.replaces_state_of_other_than(&cluster_id);
+        self.withhold_routes(&mut update, history_lost, now);
+        let RouteSources { stored, merged, hold, hold_until, history, .. } = &mut self.sources;
         if update.position.revision == 0 && !stored.rows().is_empty() && !replaces_restored {
             if hold_until.is_none() {
                 let time = humantime::format_duration(*hold);
@@ -225,35 +166,35 @@ impl Control {
         }
         if replaces_all || !update.rows.is_empty() {
             info!(revision = update.position.revision, changed = update.rows.len(), "stored routes changed");
-            cache.iter().for_each(|cache| cache.save(stored.rows()));
+            self.unsaved = true;
+            if stored.rows().size() <= SAVED_AT_ONCE_MAX {
+                self.save_soon();
+            }
         }
         self.merge_routes(now);
     }
 
     /// Takes the routes out of `update` that a rollback of the registry has left without their protection.
-    fn withhold_routes(&mut self, update: &mut TableUpdate, now: Instant) {
-        let RouteSources { stored, withheld, revision, .. } = &mut self.sources;
+    fn withhold_routes(&mut self, update: &mut TableUpdate, history_lost: bool, now: Instant) {
+        let RouteSources { stored, merged, withheld, revision, .. } = &mut self.sources;
         let (before, seen) = (withheld.clone(), revision.replace(update.position.revision));
         if update.reset {
-            let history_lost = self.participant.has_lost_history(Feed::Table(Table::Routes));
             withheld.filter_reset(update, stored.rows(), seen, history_lost);
         } else {
             withheld.filter_changes(update, stored.rows());
         }
         for service in before.services() {
-            self.tables.remove_notice(&Notice::KeptRoutes { service });
+            self.pending_report.set_notice(Notice::KeptRoutes { service: service.clone() }, false);
         }
-        for service in withheld.services() {
+        for service in withheld.services().filter(|_| takes_stored(&merged.routes)) {
             if update.reset {
                 warn!(
                     service,
                     "the registry has lost the protection of a route; keeping the service's routes"
                 );
             }
-            self.tables.add_notice(&Notice::KeptRoutes { service });
+            self.pending_report.set_notice(Notice::KeptRoutes { service: service.clone() }, true);
         }
-        // The history position of the routes is saved with the catalog.
-        self.unsaved = true;
         if *withheld != before {
             self.save_before_acknowledging(now);
         }
@@ -262,27 +203,17 @@ impl Control {
     /// Reports the services that the registry's settings cannot make public.
     pub(super) fn report_kept_internal(&mut self) {
         for (service, is_kept) in self.internal.take_kept_changes() {
-            let notice = Notice::KeptInternal { service: &service };
-            if is_kept {
-                self.tables.add_notice(&notice);
-            } else {
-                self.tables.remove_notice(&notice);
-            }
+            self.pending_report.set_notice(Notice::KeptInternal { service }, is_kept);
         }
     }
 
-    /// Ends the waits that are over.
-    pub(super) fn check_route_timers(&mut self, now: Instant) {
+    /// Drops the routes that the registry lacks, once their hold is over.
+    pub(super) fn end_route_hold(&mut self, now: Instant) {
         let sources = &mut self.sources;
         if sources.hold_until.take_if(|until| *until <= now).is_some() {
             sources.stored.clear(&mut sources.merged);
-            sources.cache.iter().for_each(|cache| cache.save(sources.stored.rows()));
+            self.save_soon();
             self.merge_routes(now);
-        }
-        if let Some(file) = self.sources.next_file.clone()
-            && !self.awaits_routes(now)
-        {
-            self.set_routes(file, now);
         }
     }
 
@@ -315,9 +246,7 @@ impl Control {
         for service in std::mem::take(&mut merged.notes.rejecting) {
             self.state.set_rejections(&service, stored.rejection(&service), tagged.rejections(&service));
         }
-        for (key, problem) in merged.notes.problems.drain(..) {
-            self.tables.set_problem(Table::Routes, &key, problem);
-        }
+        self.pending_report.append(&mut merged.notes.report);
         if let Some(changes) = merged.changes.take() {
             let selects_others = !changes.services.is_empty();
             self.state.change_routes(Arc::new(merged.routes.clone()), changes, now);

@@ -11,7 +11,7 @@ use super::record::Change;
 use super::store::{Saved, Store};
 
 /// The delay after a failed save. A full disk usually stays full for a while.
-pub(super) const SAVE_RETRY_DELAY: Duration = Duration::from_secs(10);
+const SAVE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// The pause after a save, as a multiple of its duration. It keeps a large, busy catalog from saturating the disk.
 const SAVE_PAUSE_FACTOR: u32 = 100;
@@ -37,11 +37,16 @@ impl SaveRequests {
 impl Control {
     /// Notes a change without which a balancer that restarts without the registry would serve a closed service.
     pub(super) fn save_before_acknowledging(&mut self, now: Instant) {
-        self.unsaved = true;
-        self.is_save_urgent = true;
+        self.save_soon();
         if self.can_save() {
             self.awaits_save_until.get_or_insert(now + URGENT_SAVE_WAIT);
         }
+    }
+
+    /// Notes a change that is saved without the usual pause.
+    pub(super) fn save_soon(&mut self) {
+        self.unsaved = true;
+        self.is_save_urgent = true;
     }
 
     /// Only the registry's catalog is saved. Saving a restored one again would hide its age.
@@ -66,7 +71,8 @@ impl Control {
         saved.request_limits = self.state.request_limits().clone();
         saved.pauses = self.pauses.rows().clone();
         saved.addresses = self.state.hosts().known();
-        saved.following = self.participant.following();
+        saved.following = self.participant.following(self.position.clone().unwrap_or_default().history);
+        saved.routes = Some(self.sources.rows().clone());
         self.saved_members.clone_from(&saved.following.members);
         saved.withheld_routes = self.sources.withheld.clone();
         if self.sources.has_default_pool() {
@@ -94,15 +100,17 @@ impl Control {
             now + took.map_or(SAVE_RETRY_DELAY, |took| (took * SAVE_PAUSE_FACTOR).min(SAVE_PAUSE_MAX));
     }
 
-    /// Whether the state from disk belongs to a cluster other than `cluster_id`, as after the registry was wiped.
-    pub(super) fn was_restored_from_other_than(&self, cluster_id: &str) -> bool {
-        self.restored_cluster.as_ref().is_some_and(|restored| restored != cluster_id)
+    /// Whether the first step replaces a state from disk of a cluster other than `cluster_id`, as after the registry was wiped.
+    pub(super) fn replaces_state_of_other_than(&self, cluster_id: &str) -> bool {
+        self.position.is_none()
+            && self.restored_cluster.as_ref().is_some_and(|restored| restored != cluster_id)
     }
 
     pub(super) fn restore(&mut self) {
         let mut loaded = self.store.as_ref().map(Store::load);
         if let Some(Ok(Some(saved))) = &mut loaded {
             self.restored_cluster = saved.following.cluster_id().map(str::to_owned);
+            self.restore_routes(&saved.routes.take().unwrap_or_default());
             self.sources.history.restore(std::mem::take(&mut saved.routed));
             self.participant.resume(std::mem::take(&mut saved.following));
             self.sources.withheld = std::mem::take(&mut saved.withheld_routes);

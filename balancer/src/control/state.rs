@@ -16,7 +16,6 @@ use std::time::{Duration, Instant};
 
 use failpoints::Bug;
 use flux_probe::{Definition, Form, FormSearch, Kind};
-use flux_records::released_texts::NotReady;
 use tokio::sync::mpsc;
 
 use self::expired::{Evidence, Expired};
@@ -506,7 +505,7 @@ impl State {
             let until = member.outlier.eject(&self.policy.outlier, now);
             let seconds = until.saturating_duration_since(now).as_secs();
             member.sessions = None;
-            member.why = NotReady::Ejected { cause: why, seconds }.to_string();
+            member.why = format!("{why}; ejected for {seconds} s");
         });
         self.ejections += 1;
         self.record_health_change(id);

@@ -10,9 +10,6 @@ use tokio::time::timeout;
 /// How long a start from the saved state waits to reach the registry, whose instances and pauses may have changed since.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long the pauses may arrive after the catalog.
-const PAUSES_TIMEOUT: Duration = Duration::from_secs(1);
-
 /// A cloneable view of the registry watch: whether a catalog is available, and how old it is.
 #[derive(Clone)]
 pub struct DiscoveryStatus {
@@ -22,8 +19,6 @@ pub struct DiscoveryStatus {
     pub(super) restored: Arc<OnceLock<(Instant, Duration)>>,
     /// Set once every endpoint of the registry's catalog has been probed.
     pub(super) probed: Arc<SetOnce<()>>,
-    /// Cancelled once the workers have the registry's pauses, or the registry has refused to send them.
-    pub(super) pauses_known: tokio_util::sync::CancellationToken,
     pub(super) status: watch::Receiver<flux_client::WatchStatus>,
     pub(super) access_error: watch::Receiver<Option<flux_client::Error>>,
     pub(super) other_clusters: flux_client::internal::OtherClusters,
@@ -64,13 +59,6 @@ impl DiscoveryStatus {
         self.probed.wait().await;
     }
 
-    /// Waits until the published table has the registry's pauses. Without its catalog, the saved ones apply.
-    pub async fn pauses(&self) {
-        if self.received.initialized() {
-            let _ = timeout(PAUSES_TIMEOUT, self.pauses_known.cancelled()).await;
-        }
-    }
-
     /// Returns the time since the last contact with the registry or, for a restored catalog, since it was saved.
     pub fn age(&self) -> Option<Duration> {
         if self.received.initialized() {
@@ -102,26 +90,16 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn start_from_the_saved_state_waits_for_the_catalog_and_pauses_of_a_reachable_registry() {
+    async fn start_from_the_saved_state_waits_for_the_catalog_of_a_reachable_registry() {
         const NEVER: u64 = 60_000;
-        for (connects_ms, catalog_ms, pauses_ms, opens_ms) in [
-            (100, 200, 400, 400),
-            (600, 2_000, 2_000, 2_000),
-            (100, 200, NEVER, 1_200),
-            (NEVER, NEVER, NEVER, 1_000),
-        ] {
+        for (connects_ms, catalog_ms, opens_ms) in
+            [(100, 200, 200), (600, 2_000, 2_000), (NEVER, NEVER, 1_000)]
+        {
             let (connection, status) = watch::channel(flux_client::WatchStatus::default());
-            let (received, restored, probed, pauses_known, other_clusters) = Default::default();
+            let (received, restored, probed, other_clusters) = Default::default();
             let access_error = watch::channel(None).1;
-            let discovery = DiscoveryStatus {
-                received,
-                restored,
-                probed,
-                pauses_known,
-                status,
-                access_error,
-                other_clusters,
-            };
+            let discovery =
+                DiscoveryStatus { received, restored, probed, status, access_error, other_clusters };
             discovery.restored.set((Instant::now(), Duration::ZERO)).expect("it is unset");
             let (registry, began) = (discovery.clone(), tokio::time::Instant::now());
             tokio::spawn(async move {
@@ -129,11 +107,8 @@ mod tests {
                 connection.send_modify(|status| status.connected = true);
                 sleep(Duration::from_millis(catalog_ms - connects_ms)).await;
                 registry.received.set(()).expect("it is unset");
-                sleep(Duration::from_millis(pauses_ms - catalog_ms)).await;
-                registry.pauses_known.cancel();
             });
             assert_eq!(discovery.received_unless_down().await, catalog_ms < NEVER);
-            discovery.pauses().await;
             assert_eq!(began.elapsed(), Duration::from_millis(opens_ms));
         }
     }

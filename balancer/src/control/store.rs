@@ -1,4 +1,4 @@
-//! Caches the catalog and the stored routes on disk, so that a balancer can restart and serve while the registry is down. An unreadable cache
+//! Caches the state of the feed on disk, so that a balancer can restart and serve while the registry is down. An unreadable cache
 //! is treated as absent.
 
 mod migrate;
@@ -71,7 +71,10 @@ pub struct Saved {
     /// The last addresses of the host names in `records`.
     #[serde(default, skip_serializing_if = "KnownAddresses::is_empty")]
     pub addresses: KnownAddresses,
-    /// The cluster and the history that this state and the stored routes are from.
+    /// The stored routes. `None` only in the file of an earlier release, before [`Store::load`] has added them.
+    #[serde(default)]
+    pub routes: Option<RouteRows>,
+    /// The cluster and the history position that this state is from.
     #[serde(default, skip_serializing_if = "is_unknown")]
     pub following: Following,
     /// The registry's routes that are not served, because a rollback has removed their protection.
@@ -109,6 +112,7 @@ impl Saved {
             request_limits: RequestLimits::new(),
             pauses: BTreeMap::new(),
             addresses: KnownAddresses::new(),
+            routes: Some(RouteRows::default()),
             following: Following::default(),
             withheld_routes: Withheld::default(),
             routed: RoutedServices::new(),
@@ -136,17 +140,11 @@ pub fn state_file(dir: &Path, contents: &str, name: &str) -> PathBuf {
     dir.join(format!("{contents}-{}.json", name.chars().map(safe).collect::<String>()))
 }
 
-/// The contents of the file of stored routes.
-#[derive(Serialize, Deserialize)]
-struct SavedRoutes<Text: Ord> {
-    version: u32,
-    routes: BTreeMap<Text, Text>,
-}
-
 /// The location of the cache files.
 #[derive(Clone, Debug)]
 pub struct Store {
     path: PathBuf,
+    /// The file in which earlier releases have kept the routes.
     routes_path: PathBuf,
     identity_path: PathBuf,
     closed: CancellationToken,
@@ -186,11 +184,11 @@ impl Store {
 
     /// Reads the cache. Returns `None` if it does not exist or has another version.
     pub fn load(&self) -> io::Result<Option<Saved>> {
-        let bytes = match std::fs::read(&self.path) {
+        let mut saved: Saved = match std::fs::read(&self.path) {
             Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(None),
-            other => other?,
+            other => serde_json::from_slice(&other?)?,
         };
-        let mut saved: Saved = serde_json::from_slice(&bytes)?;
+        migrate::take_over_routes(&mut saved.routes, &self.routes_path);
         saved.records.append(&mut saved.internal_records);
         if !saved.protocols_are_named {
             migrate::clear_default_protocols(&mut saved.records);
@@ -206,27 +204,6 @@ impl Store {
             serde_json::to_writer(&mut buffered, saved)?;
             buffered.flush()
         })
-    }
-
-    /// Reads the stored routes. There are none if the file does not exist or has another version.
-    pub fn load_routes(&self) -> io::Result<BTreeMap<String, String>> {
-        let saved: SavedRoutes<String> = match std::fs::read(&self.routes_path) {
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(BTreeMap::new()),
-            other => serde_json::from_slice(&other?)?,
-        };
-        Ok(if saved.version == VERSION { saved.routes } else { BTreeMap::new() })
-    }
-
-    /// Returns the contents for [`Store::save_routes`].
-    pub fn encode_routes(rows: &RouteRows) -> Vec<u8> {
-        let routes: BTreeMap<&str, &str> = rows.iter().map(|(key, json)| (&**key, &**json)).collect();
-        serde_json::to_vec(&SavedRoutes { version: VERSION, routes })
-            .expect("a map of strings can be encoded")
-    }
-
-    /// Like [`Store::save`], for the stored routes.
-    pub fn save_routes(&self, contents: &[u8]) -> io::Result<()> {
-        self.replace(&self.routes_path, |file| file.write_all(contents))
     }
 
     fn replace(&self, path: &Path, write: impl FnOnce(&mut File) -> io::Result<()>) -> io::Result<()> {

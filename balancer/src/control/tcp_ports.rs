@@ -20,7 +20,7 @@ impl Control {
     pub(super) fn report_tcp_deploys(&self) {
         let routes = self.table.load().routes.clone();
         let services = self.state.deploys().keys().filter(|service| routes.is_tcp_service(service));
-        let notices = services.map(|service| Notice::TcpDeploy { service });
+        let notices = services.map(|service| Notice::TcpDeploy { service: service.clone() });
         self.participant.report(|report| report.set_notices(Topic::TcpDeploys, notices));
     }
 
@@ -33,7 +33,8 @@ impl Control {
         let routes = self.table.load().routes.clone();
         let with_port = routes.internal_services().filter(|(_, calls)| calls.tcp_port > 0);
         let wanted: Vec<_> = with_port.map(|(service, calls)| (service.clone(), calls.tcp_port)).collect();
-        let Some(failures) = (self.open_ports)(self.settings.cluster_id(), &wanted) else { return };
+        let cluster_id = self.position.as_ref().map_or("", |position| &position.cluster_id);
+        let Some(failures) = (self.open_ports)(cluster_id, &wanted) else { return };
         if failures == self.port_failures {
             return;
         }
@@ -42,7 +43,10 @@ impl Control {
                 warn!(%service, reason, "cannot open the TCP port of a service");
             }
         }
-        let notices = failures.iter().map(|(service, reason)| Notice::ClosedPort { service, reason });
+        let notices = failures.iter().map(|(service, reason)| Notice::ClosedPort {
+            service: service.to_string(),
+            reason: reason.clone(),
+        });
         self.participant.report(|report| report.set_notices(Topic::ClosedPorts, notices));
         self.port_failures = failures;
     }

@@ -1,16 +1,39 @@
-//! Applies the registry's changes of the catalog, the settings and the tables.
+//! Applies the steps of the registry's feed.
 
 use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
 
-use flux_client::internal::Feed;
+use flux_client::internal::Step;
 use tracing::info;
 
 use super::record::Change;
-use super::{Control, discovery, notes};
+use super::{Control, discovery};
 
 impl Control {
-    pub(super) fn apply_update(&mut self, update: flux_client::Update, now: Instant) {
+    /// Applies a step as a whole. No table is published in between, so the workers have only states that the registry had.
+    pub(super) fn apply_step(&mut self, step: Step, now: Instant) {
+        let Step { position, history_lost, instances, settings, routes, pauses } = step;
+        if let Some(settings) = settings {
+            self.apply_settings(settings, &position.cluster_id, history_lost, now);
+        }
+        if let Some(update) = pauses
+            && self.pauses.apply(update, history_lost, &mut self.state, &mut self.pending_report)
+        {
+            self.save_before_acknowledging(now);
+        }
+        // The routes come before the instances, so that one which cannot be served keeps the new instances from being ready.
+        if let Some(update) = routes {
+            self.apply_routes(update, history_lost, now);
+        }
+        for update in instances {
+            self.apply_instances(update, &position.cluster_id, now);
+        }
+        if self.position.replace(position).is_none() {
+            self.announce_catalog();
+        }
+    }
+
+    fn apply_instances(&mut self, update: flux_client::Update, cluster_id: &str, now: Instant) {
         let has_instances = |service: &str| !self.state.records_of(&service.into()).is_empty();
         self.internal.note_update(&update, has_instances);
         self.sources.history.trim(has_instances);
@@ -29,25 +52,18 @@ impl Control {
         self.apply_change(change, now);
         self.pauses.hold_after_rollback(reverted, &mut self.state, now);
         if is_reset {
-            self.leave_other_clusters(now);
-            self.pauses.await_settings(&mut self.state, now);
-            let ids =
-                self.state.expired().take(notes::NOTES_MAX).map(|(it, _)| (it.id.clone(), it.incarnation));
+            self.leave_other_clusters(cluster_id, now);
+            let ids = self.state.expired().map(|(record, _)| (record.id.clone(), record.incarnation));
             self.withdrawn.abort_all();
             self.withdrawn
                 .spawn(Box::pin(flux_client::internal::withdrawn(self.client.clone(), ids.collect())));
         }
-        self.unacknowledged = Some(self.state.revision());
-        self.announce_catalog(now);
     }
 
     /// Forgets what a new catalog has made obsolete, if it is from another cluster.
-    fn leave_other_clusters(&mut self, now: Instant) {
-        let following = self.participant.following();
-        let Some(cluster_id) = following.cluster_id() else { return };
+    fn leave_other_clusters(&mut self, cluster_id: &str, now: Instant) {
         self.sources.history.follow_cluster(cluster_id);
-        let is_first = self.unacknowledged.is_none() && !self.discovery.received.initialized();
-        if is_first && self.was_restored_from_other_than(cluster_id) {
+        if self.replaces_state_of_other_than(cluster_id) {
             for id in Vec::from_iter(self.state.expired().map(|(record, _)| record.id.clone())) {
                 self.state.drop_expired(&id, "it is from the saved state of another cluster", now);
             }
@@ -70,25 +86,25 @@ impl Control {
         self.merge_routes(now);
     }
 
-    pub(super) fn apply_settings(&mut self, settings: flux_client::Settings) {
-        let history_lost = self.participant.has_lost_history(Feed::Settings);
+    fn apply_settings(
+        &mut self,
+        settings: flux_client::Settings,
+        cluster_id: &str,
+        history_lost: bool,
+        now: Instant,
+    ) {
         if history_lost {
-            self.internal.note_rollback(self.settings.cluster_id());
+            self.internal.note_rollback(cluster_id);
         }
-        self.internal.note_settings(self.settings.cluster_id(), &settings);
+        self.internal.note_settings(cluster_id, &settings);
         self.report_kept_internal();
-        self.merge_routes(Instant::now());
+        self.merge_routes(now);
         let (revision, deploys) = (settings.revision, discovery::deploys(&settings));
         if deploys != *self.state.deploys() {
             info!(revision, running = deploys.len(), "deploys changed");
             self.unsaved = true;
             self.state.set_deploys(deploys);
             self.report_tcp_deploys();
-        }
-        if history_lost {
-            // The version on standby may be the only one that runs.
-            let services = self.state.services_with_standby().cloned().collect();
-            self.pauses.hold_after_rollback(services, &mut self.state, Instant::now());
         }
         let limits = discovery::request_limits(&settings);
         self.unsaved |= limits != *self.state.request_limits();
@@ -100,23 +116,5 @@ impl Control {
         }
         self.state.set_traffic(traffic, revision);
         self.state.set_previous_traffic(previous);
-    }
-
-    /// Passes the changes of a table of the registry to the feature that follows it.
-    pub(super) fn apply_table(&mut self, update: flux_client::tables::TableUpdate, now: Instant) {
-        use flux_client::tables::Table::{
-            Certificates, Claims, Deploys, Hosts, Orders, Pauses, Placements, Routes,
-        };
-        match update.position.table {
-            Routes => self.apply_routes(update, now),
-            Pauses => {
-                let history_lost = self.participant.has_lost_history(Feed::Table(Pauses));
-                let revision = self.participant.catalog_revision_at(Pauses);
-                if self.pauses.apply(update, history_lost, revision, &mut self.state, &mut self.tables) {
-                    self.save_before_acknowledging(now);
-                }
-            }
-            Certificates | Claims | Deploys | Hosts | Orders | Placements => {}
-        }
     }
 }

@@ -274,7 +274,6 @@ pub(super) fn build_control(
         readiness: common.readiness.clone(),
         policy: config.health.clone(),
         participant: flux_client::internal::participate(&client, &config.name, identity),
-        settings: client.watch_settings(),
         client,
         reports,
         resolver: Resolver::new(ResolverSettings::system(config.name_servers.clone())),
@@ -383,7 +382,6 @@ pub(super) async fn open_when_ready(discovery: DiscoveryStatus, open: Cancellati
         return;
     }
     let _ = tokio::time::timeout(FIRST_PROBES_TIMEOUT, discovery.probed()).await;
-    discovery.pauses().await;
 }
 
 /// Raises the open file limit to its maximum, and caps client connections at half of the available descriptors, because

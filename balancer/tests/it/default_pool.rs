@@ -79,18 +79,6 @@ async fn restart_without_the_registry_keeps_the_routes_and_the_pool() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
-async fn pool_gets_no_request_before_the_routes_have_arrived() {
-    let (s, _) = site("").await;
-    s.registry.tables().set_unavailable(true);
-    let lb = Balancer::spawn(&[], &s.config).await;
-    assert_eq!(responders(&lb, "shop.test").await, "503");
-    s.registry.tables().set_unavailable(false);
-    eventually("the balancer is ready", async || lb.ready().await).await;
-    assert_eq!(responders(&lb, "shop.test").await, "shop-1");
-}
-
-#[tokio::test(flavor = "multi_thread")]
 async fn file_with_a_source_of_routes_gets_neither_the_stored_routes_nor_the_pool_unasked() {
     for (settings, shop, other) in [
         ("routes: [{ match: { host: file.test }, service: shop }]", "404", "404"),

@@ -206,14 +206,8 @@ async fn held_requests_and_those_behind_them_wait_for_a_slot_beyond_the_limits_o
     set(&registry, "web", None).await;
     eventually("the slot is taken", async || backend.requests() == 1).await;
     assert_eq!(site::get(&lb, "/", &[]).await.status, 503);
-    let is_counted = async || {
-        registry
-            .tables()
-            .report()
-            .problems
-            .iter()
-            .any(|(key, text)| key.1 == "web\t\trefused" && text.ends_with('1'))
-    };
+    let refused = flux_records::Notice::Refused { service: "web".to_owned(), count: 1 };
+    let is_counted = async || registry.tables().report().notices.values().any(|notice| *notice == refused);
     eventually("the refusal is reported", is_counted).await;
 
     set(&registry, "web", paused(60_000)).await;

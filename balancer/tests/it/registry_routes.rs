@@ -54,6 +54,17 @@ impl System {
         eventually("the routes are acknowledged", is_served).await;
     }
 
+    /// Returns the routes from the file and from tags that the balancer reports, each with the reason for its rejection.
+    pub fn listed(&self) -> Vec<String> {
+        let describe = |notice| match notice {
+            flux_records::Notice::Route { service, source, name, rejection } => {
+                Some([service, source, name].into_iter().chain(rejection).collect::<Vec<_>>().join(" "))
+            }
+            _ => None,
+        };
+        self.registry.tables().report().notices.into_values().filter_map(describe).collect()
+    }
+
     pub fn problem(&self, key: &str) -> Option<String> {
         self.registry.tables().report().problems.remove(&("routes".to_owned(), key.to_owned()))
     }
@@ -157,25 +168,7 @@ async fn stored_route_cannot_take_traffic_from_the_file() {
     }
     assert_eq!([s.get("free.test/private/x").await, s.get("free.test/x").await], ["403", "thief-1 /x"]);
     assert_eq!([s.get("elsewhere/other").await, s.get("elsewhere/x").await], ["thief-1 /other", "410"]);
-    assert_eq!(s.problem("admin\t\tfile\tadmin.test/app").unwrap(), "NOTICE: ");
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
-async fn new_balancer_is_not_ready_without_the_stored_routes() {
-    let s = System::start("registryRoutes: true\nreadinessUrl: true").await;
-    s.store("web", json!({"match": {"host": "shop.test"}, "respond": {"status": 410}})).await;
-    s.registry.tables().set_unavailable(true);
-    let lb = Balancer::spawn(&[], &s.config).await;
-    // This connection is accepted once the balancer has stopped waiting for the registry.
-    assert_eq!(answer(&lb, "shop.test/.well-known/flux/ready", &[]).await, "503");
-    assert!(!lb.ready().await);
-    assert_eq!(answer(&lb, "shop.test/", &[]).await, "503");
-
-    s.registry.tables().set_unavailable(false);
-    eventually("the balancer is ready", async || lb.ready().await).await;
-    assert_eq!(answer(&lb, "other.test/", &[]).await, "404");
-    assert_eq!(answer(&lb, "shop.test/", &[]).await, "410");
+    assert!(s.listed().contains(&"admin file admin.test/app".to_owned()), "{:?}", s.listed());
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -52,10 +52,7 @@ async fn instances_that_disagree_form_a_split_with_their_own_options() {
         s.obstacle("web-1").await;
         assert_eq!(s.get("b.test/x").await, want);
     }
-    // The count of the refused request may have been reported by now. The digests of the settings are always reported.
-    let keys = s.registry.tables().report().problems.into_keys().map(|(_, key)| key);
-    let listed = Vec::from_iter(keys.filter(|key| !key.ends_with("refused") && !key.starts_with("setting/")));
-    assert_eq!(listed, ["web\t\ttraefik\ta.test/"]);
+    assert_eq!(s.listed(), ["web traefik a.test/"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

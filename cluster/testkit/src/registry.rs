@@ -4,6 +4,7 @@ mod calls;
 mod catalog;
 mod deploy_calls;
 mod deploys;
+mod feed;
 mod grpc;
 mod node;
 mod pipeline;

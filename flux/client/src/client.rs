@@ -331,7 +331,7 @@ impl Client {
     /// If called outside a Tokio runtime.
     #[doc(alias = "subscribe")]
     pub fn watch(&self, service: Option<&str>) -> Watch {
-        Watch::begin(Arc::clone(&self.dispatcher), service.unwrap_or(""), None, "client")
+        Watch::begin(Arc::clone(&self.dispatcher), service.unwrap_or(""))
     }
 
     /// Creates a [`Pipeline`], which multiplexes writes and heartbeats on one gRPC stream.

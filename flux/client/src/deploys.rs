@@ -5,7 +5,6 @@ pub mod certificates;
 pub(crate) mod deploy;
 pub(crate) mod deploy_routing;
 pub(crate) mod participant;
-pub(crate) mod reported;
 pub(crate) mod routes;
 pub(crate) mod settings;
 pub(crate) mod supervision;

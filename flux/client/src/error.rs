@@ -13,6 +13,7 @@ pub struct Error {
     message: String,
     retryable: bool,
     had_no_effect: bool,
+    cause: Box<str>,
 }
 
 /// Prints the message, because a `main` that returns the error uses this form. `{:#?}` also prints the other fields.
@@ -116,6 +117,16 @@ impl Error {
         Error::new(Code::Certificate, message)
     }
 
+    /// Returns what tells this refusal from others with the same code, or an empty text.
+    #[doc(hidden)]
+    pub fn refusal_cause(&self) -> &str {
+        &self.cause
+    }
+
+    pub(crate) fn with_cause(self, cause: &str) -> Error {
+        Error { cause: cause.into(), ..self }
+    }
+
     /// Appends `note` to the message, in parentheses.
     pub(crate) fn annotate(self, note: &str) -> Error {
         Error { message: format!("{} ({note})", self.message), ..self }
@@ -125,7 +136,7 @@ impl Error {
     #[doc(hidden)]
     pub fn new(code: Code, message: impl Into<String>) -> Error {
         let (retryable, had_no_effect) = code.retryable_and_had_no_effect();
-        Error { code, message: message.into(), retryable, had_no_effect }
+        Error { code, message: message.into(), retryable, had_no_effect, cause: Box::default() }
     }
 
     /// Creates an error for an invalid request that was not sent.

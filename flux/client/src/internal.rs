@@ -14,6 +14,7 @@ pub use crate::env::{
     ADDRESS_VARIABLE, ENDPOINTS_VARIABLE, LISTEN_VARIABLE, SERVICE_VARIABLE, is_unset, source_address,
 };
 use crate::instances::registration::deadline::drain_within;
+pub use crate::instances::watch::feed::{Feed, Position, Step};
 pub use crate::instances::withdrawn::withdrawn;
 pub use crate::nodes::backoff::retry_pause;
 use crate::nodes::credentials::Bearer;
@@ -22,7 +23,6 @@ pub use crate::nodes::failover::final_error;
 use crate::nodes::leader_hint::Node;
 pub use crate::nodes::leader_hint::is_loopback;
 pub use crate::nodes::network::{Duplex, Network, Tunnel};
-pub use crate::nodes::positions::Feed;
 pub use crate::nodes::transport::call::Call;
 pub use crate::nodes::transport::connector::resolve;
 use crate::{Answer, BarrierReport, Builder, Client, Error, Instance, Participant, Registration, Status};

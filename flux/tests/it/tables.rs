@@ -14,19 +14,18 @@ async fn participant_reports_its_problems_and_the_revision_that_it_serves() {
         catalog.tables().put("routes", "web", "{}");
         let url = Node::start(&catalog).await.url();
         let client = Client::builder([url]).transport(transport).build().expect("the URL is valid");
-        let (participant, mut watch) =
-            (client.participate("lb", None), client.watch_table(Table::Routes, ""));
+        let participant = client.participate("lb", None);
+        let mut feed = participant.feed(false);
         participant.report(|report| {
-            report.support("routes");
-            report.set_settings_revision(3);
+            report.follow_table(Table::Routes);
             let problem = Problem { kind: ProblemKind::Failed, reason: "bad".to_owned() };
             report.set_problem(Table::Routes, "web", Some(problem));
         });
-        let update = within_deadline("the first rows", watch.next()).await;
+        let step = within_deadline("the first step", feed.next()).await;
+        let update = step.routes.expect("the first step has the routes");
         assert!(update.reset && update.rows.contains_key("web"), "{update:?}");
-        participant.report(|report| report.set_table_position(&update.position));
+        participant.report(|report| report.set_position(&step.position));
         until("the revision", async || catalog.tables().report().revisions.get("routes") == Some(&1)).await;
         assert_eq!(Vec::from_iter(catalog.tables().report().problems.into_values()), ["FAILED: bad"]);
-        assert_eq!(catalog.deploys().roster().settings_revision, 3);
     }
 }

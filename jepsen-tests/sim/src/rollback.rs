@@ -147,7 +147,7 @@ impl Follower {
                 seq: 1,
                 ..Default::default()
             };
-            let histories = Histories { catalog: self.history.clone(), ..Histories::default() };
+            let histories = Histories { feed: self.history.clone(), ..Histories::default() };
             registry.report(&registry.header().cluster_id, ack, None, &histories).await?;
             Ok(registry.participants().await?.value.first().map(|balancer| balancer.revision))
         };

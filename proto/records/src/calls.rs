@@ -5,9 +5,6 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-/// The feature that a balancer reports if it applies [`CallSettings`].
-pub const FEATURE: &str = "calls";
-
 /// The header in which an internal listener names a service's TCP port, in its own reply to an OPTIONS request.
 pub const PORT_HEADER: &str = "x-flux-tcp-port";
 

@@ -12,9 +12,6 @@ use serde::{Deserialize, Serialize};
 /// Starts the key of a row, and the host's name follows. No service's name has this character.
 pub const KEY_PREFIX: &str = "\t";
 
-/// The feature that a balancer declares if it obeys these rows.
-pub const FEATURE: &str = "drains";
-
 /// The service whose instances are the turns of `registryctl upgrade`. They are always in maintenance.
 pub const TURN_SERVICE: &str = "flux-upgrade";
 

@@ -18,7 +18,8 @@ pub const STATUS_AGE_MAX: Duration = Duration::from_secs(5);
 pub const AGENT_PREFIX: &str = "flux-float/";
 
 /// The state of a floating address on one balancer's host.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct FloatingAddress {
     /// The address.
     pub address: IpAddr,

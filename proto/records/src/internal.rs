@@ -7,23 +7,17 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// The feature that a balancer reports if it keeps internal services private.
-pub const FEATURE: &str = "internal";
-
 /// The metadata key of a [`Mark`].
 pub const MARK_KEY: &str = "flux.internal";
 
 /// The metadata key of the history position at which a supervisor took its [`Mark`].
 pub const MARK_HISTORY_KEY: &str = "flux.internal-history";
 
-/// The header with which the SDK opens a watch.
+/// The header with which a balancer of 0.1.6 opens its watch.
 pub const WATCHER_HEADER: &str = "flux-watcher";
 
 /// The value of that header that asks for marks.
 pub const PARTICIPANT: &str = "participant";
-
-/// The value of that header that also asks for [`ROUTED_KEY`].
-pub const DEFAULT_POOL_PARTICIPANT: &str = "default-pool-participant";
 
 /// The metadata key that marks the instances of a service that has or had a stored route. A supervisor adds it with
 /// `--route`, so that it outlasts the registry's data. In a balancer's watch, its value is the cluster's id.

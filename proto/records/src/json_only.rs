@@ -1,9 +1,14 @@
-//! Marks a field of a deploy's row that the bincode format of those rows lacks:
-//! `#[serde(default, deserialize_with = "json_only::deserialize")]`.
+//! Marks a field that the bincode format of its type lacks: `#[serde(default, with = "json_only")]`.
 //!
-//! Rows are written as JSON. Releases up to 0.1.6 also wrote bincode, which is positional and must still be read.
+//! bincode is positional. Releases up to 0.1.6 wrote rows of deploys in it, and nodes below feature level 11 use it for all
+//! calls to the leader.
 
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Writes the field to JSON. In bincode, it has no bytes.
+pub fn serialize<T: Serialize, S: Serializer>(value: &T, to: S) -> Result<S::Ok, S::Error> {
+    if to.is_human_readable() { value.serialize(to) } else { to.serialize_unit() }
+}
 
 /// Reads the field from JSON. From bincode, it has its default.
 pub fn deserialize<'de, T, D>(from: D) -> Result<T, D::Error>

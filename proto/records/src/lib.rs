@@ -2,6 +2,7 @@
 //! package, so it does no I/O and uses no wire type.
 
 pub mod calls;
+mod cause;
 pub mod certificates;
 pub mod deadline;
 mod deploys;
@@ -17,7 +18,6 @@ pub mod participant;
 mod pause;
 mod placement;
 mod release;
-pub mod released_texts;
 pub mod rotation;
 pub mod slot;
 pub mod standby;
@@ -27,10 +27,11 @@ mod table;
 mod tests;
 mod version;
 
+pub use self::cause::{Cause, route_refusal};
 pub use self::deploys::{DEPLOYS_JSON, recorded_version};
 pub use self::floating::FloatingAddress;
 pub use self::lost::LostBalancers;
-pub use self::notice::{EncodedNotice, ExpiredInstance, Notice, Topic};
+pub use self::notice::{ExpiredInstance, NOTICE_BYTES_MAX, Notice, NoticeKey, Topic};
 pub use self::pause::{Pause, PauseOwner};
 pub use self::placement::{Digests, Placement, PlacementRow, host_of_url};
 pub use self::release::{

@@ -2,8 +2,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::released_texts::LostObjection;
-
 /// The number of balancers that a message names.
 const NAMED_MAX: usize = 3;
 
@@ -17,6 +15,9 @@ pub struct LostBalancers {
 }
 
 impl LostBalancers {
+    /// Ends the text of an objection.
+    pub const REMEDY: &str = "reconnect the balancer, run `registryctl balancers remove` if it is gone, or give --ignore-lost-balancers";
+
     /// Takes the name of each balancer, and whether it is lost. Returns `None` if none is.
     pub fn among<'a>(balancers: impl IntoIterator<Item = (&'a str, bool)>) -> Option<LostBalancers> {
         let (mut lost, mut are_all) = (Vec::new(), true);
@@ -40,6 +41,6 @@ impl LostBalancers {
         } else {
             format!("the registry has lost {names}, which may still use the old copies, and {}", cannot_keep?)
         };
-        Some(LostObjection { cause: &cause }.to_string())
+        Some(format!("{cause}; {}", LostBalancers::REMEDY))
     }
 }

@@ -1,5 +1,7 @@
-//! The ids of the participants in barriers. The request to join cannot gain fields, so an id also identifies a balancer's state
-//! directory.
+//! What the registry and the participants in barriers share.
+
+/// The feature that a participant declares if it follows the feed, and reports typed causes and notices.
+pub const FEED_FEATURE: &str = "feed";
 
 /// Returns the id of a process. `process` and `directory` are random numbers, and the latter is stored in the state directory.
 pub fn id(name: &str, process: u64, directory: Option<u32>) -> String {

@@ -1100,6 +1100,17 @@ pub static TABLES_RESTORE_ROWS: Call = Call {
     compresses: false,
 };
 
+/// `Tables.Sync`.
+pub static TABLES_SYNC: Call = Call {
+    grpc: Some("/registry.v1.Tables/Sync"),
+    rest: &[Route { method: "GET", path: "/v1/sync" }],
+    label: Some("watch"),
+    is_legacy: false,
+    grant: Grant::Visible,
+    limit: Limit::Stream,
+    compresses: false,
+};
+
 /// `Tables.WaitTable`.
 pub static TABLES_WAIT_TABLE: Call = Call {
     grpc: Some("/registry.v1.Tables/WaitTable"),
@@ -1235,6 +1246,7 @@ pub static ALL: &[&Call] = &[
     &TABLES_READ_ROWS,
     &TABLES_REPORT,
     &TABLES_RESTORE_ROWS,
+    &TABLES_SYNC,
     &TABLES_WAIT_TABLE,
     &TABLES_WRITE_ROWS,
     &TRAFFIC_LIST_TRAFFIC,

@@ -2783,6 +2783,9 @@ pub struct Obstacle {
     /// For example "health check got 503" or "2 requests in flight". At most 256 bytes.
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
+    /// For NOT_READY: `unchecked`, `failed_check`, `bad_status`, `ejected` or `route_rejected`.
+    #[prost(string, tag = "4")]
+    pub cause: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Obstacle`.
 pub mod obstacle {
@@ -3026,6 +3029,12 @@ pub struct BarrierResponse {
     /// Set if the outcome is BUDGET_NOT_MET.
     #[prost(message, optional, tag = "7")]
     pub budget: ::core::option::Option<Budget>,
+    /// The seconds that are left of `min_drain_ms`, rounded up.
+    #[prost(uint32, tag = "8")]
+    pub min_drain_left_s: u32,
+    /// The names of the stopped balancers, which a drain passes over.
+    #[prost(string, repeated, tag = "9")]
+    pub stopped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `BarrierResponse`.
 pub mod barrier_response {
@@ -3082,6 +3091,9 @@ pub struct Unconfirmed {
     pub name: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub reason: ::prost::alloc::string::String,
+    /// `unreachable`, `no_report`, `behind`, the cause of the participant's obstacle, or empty.
+    #[prost(string, tag = "4")]
+    pub cause: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Budget {
@@ -4691,6 +4703,9 @@ pub struct Rotation {
     /// For example "health check got 503". Empty for DRAINED, and for IN_ROTATION unless the instance gets less traffic.
     #[prost(string, tag = "4")]
     pub reason: ::prost::alloc::string::String,
+    /// As in `Unconfirmed`.
+    #[prost(string, tag = "5")]
+    pub cause: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Rotation`.
 pub mod rotation {
@@ -7182,6 +7197,94 @@ pub struct TableRow {
     pub deleted: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SyncRequest {
+    /// Empty selects all services. The feed of one service has no routes.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The cluster and the catalog revision of the participant's last step, as in `WatchOpen`.
+    #[prost(string, tag = "2")]
+    pub cluster_id: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "3")]
+    pub after_revision: u64,
+    /// A feed that cannot resume starts at this catalog revision or later.
+    #[prost(uint64, tag = "4")]
+    pub min_revision: u64,
+    /// The history position of the state that the participant has, which may be that of an earlier process. The feed starts
+    /// there or later, unless the cluster's history lacks the position.
+    #[prost(string, tag = "5")]
+    pub history: ::prost::alloc::string::String,
+    /// The last `cursor` of a complete step. Without it, the first step has the whole state.
+    #[prost(string, tag = "6")]
+    pub cursor: ::prost::alloc::string::String,
+    /// The participant's id, if it has joined. A feed that cannot resume starts after the join.
+    #[prost(string, tag = "7")]
+    pub participant: ::prost::alloc::string::String,
+    /// Whether the instances of each service that has had a stored route are marked.
+    #[prost(bool, tag = "8")]
+    pub default_pool: bool,
+}
+/// One or more messages form a step. Only at the end of a step are the changes so far a state that the registry had. A
+/// node sends a step at least once a second.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SyncResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Whether the step has a further message.
+    #[prost(bool, tag = "5")]
+    pub continues: bool,
+    /// Replaces all settings.
+    #[prost(message, optional, tag = "6")]
+    pub settings: ::core::option::Option<SyncSettings>,
+    /// Changes of the table `routes` or `pauses`.
+    #[prost(message, optional, tag = "7")]
+    pub rows: ::core::option::Option<SyncRows>,
+    /// Set at the end of a step that has changed anything but the instances.
+    #[prost(string, tag = "8")]
+    pub cursor: ::prost::alloc::string::String,
+    /// Set at the end of a step: its history position.
+    #[prost(string, tag = "14")]
+    pub history: ::prost::alloc::string::String,
+    /// Set in the first step if the cluster's history lacks the position of the request. The step replaces the whole state.
+    #[prost(bool, tag = "15")]
+    pub history_lost: bool,
+    /// As in `WatchResponse`.
+    #[prost(oneof = "sync_response::Kind", tags = "2, 3, 4")]
+    pub kind: ::core::option::Option<sync_response::Kind>,
+}
+/// Nested message and enum types in `SyncResponse`.
+pub mod sync_response {
+    /// As in `WatchResponse`.
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Kind {
+        #[prost(message, tag = "2")]
+        Reset(super::WatchReset),
+        #[prost(message, tag = "3")]
+        Events(super::WatchEvents),
+        #[prost(message, tag = "4")]
+        Progress(super::WatchProgress),
+    }
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SyncSettings {
+    #[prost(uint64, tag = "1")]
+    pub settings_revision: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub settings: ::prost::alloc::vec::Vec<SettingsEntry>,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SyncRows {
+    #[prost(string, tag = "1")]
+    pub table: ::prost::alloc::string::String,
+    /// Whether to discard all earlier rows of the table.
+    #[prost(bool, tag = "2")]
+    pub reset_rows: bool,
+    #[prost(message, repeated, tag = "3")]
+    pub rows: ::prost::alloc::vec::Vec<TableRow>,
+    /// The table's revision at the end of the step.
+    #[prost(uint64, tag = "4")]
+    pub table_revision: u64,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReadRowsRequest {
     #[prost(string, tag = "1")]
     pub table: ::prost::alloc::string::String,
@@ -7304,9 +7407,6 @@ pub struct WaitTableRequest {
     pub table: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub table_revision: u64,
-    /// The barrier fails at a balancer that lacks this feature. The default is the table's name.
-    #[prost(string, tag = "3")]
-    pub feature: ::prost::alloc::string::String,
     /// The rows whose problems count, at most 256. A service's name stands for all of its rows.
     #[prost(string, repeated, tag = "4")]
     pub keys: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -7377,7 +7477,7 @@ pub mod table_problem {
         Failed = 1,
         /// The row has not taken full effect yet. A barrier for it waits.
         Pending = 2,
-        /// Shown to operators, and ignored by barriers.
+        /// Ignored in a report.
         Notice = 3,
     }
     impl Kind {
@@ -7421,13 +7521,10 @@ pub struct ReportRequest {
     /// The scheme and port of each listener for HTTP clients, such as `https:443`. The limits are those of `features`.
     #[prost(string, repeated, tag = "5")]
     pub listeners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The history positions that came with the acknowledged revisions of the catalog and of the settings. A revision
-    /// whose position was lost confirms nothing. A report with a position and no features counts as a plain
-    /// acknowledgement.
+    /// The history position of the acknowledged revisions, apart from that of a table which has its own. A revision whose
+    /// position was lost confirms nothing. A report with a position and no features counts as a plain acknowledgement.
     #[prost(string, tag = "11")]
     pub history: ::prost::alloc::string::String,
-    #[prost(string, tag = "12")]
-    pub settings_history: ::prost::alloc::string::String,
     /// At most 8 positions that the participant has held before. A lost one raises the rollback alarm.
     #[prost(string, repeated, tag = "13")]
     pub earlier_histories: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
@@ -7440,6 +7537,12 @@ pub struct ReportRequest {
     /// The routes and TCP listeners of its own configuration that select a version or a tag. At most 128.
     #[prost(message, repeated, tag = "15")]
     pub selective_routes: ::prost::alloc::vec::Vec<SelectiveRoute>,
+    /// The notices that are new or have changed since `acknowledgement.base_seq`, and those that have ended. Each is a JSON
+    /// object of at most 8 KiB, whose format is internal.
+    #[prost(string, repeated, tag = "16")]
+    pub notices: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "17")]
+    pub ended_notices: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A route that sends its requests to only some instances of one service.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -7477,6 +7580,12 @@ pub struct ListReportsRequest {
     /// Selects the problems whose keys start with this text.
     #[prost(string, tag = "2")]
     pub prefix: ::prost::alloc::string::String,
+    /// Selects the notices of one topic. Without it, no notices are listed.
+    #[prost(string, tag = "3")]
+    pub topic: ::prost::alloc::string::String,
+    /// Selects the notices about one service.
+    #[prost(string, tag = "4")]
+    pub service: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ListReportsResponse {
@@ -7498,9 +7607,11 @@ pub struct ParticipantReport {
     pub tables: ::prost::alloc::vec::Vec<TablePosition>,
     #[prost(message, repeated, tag = "5")]
     pub problems: ::prost::alloc::vec::Vec<TableProblem>,
-    /// Whether the size limit of the response excluded problems.
+    /// Whether the size limit of the response excluded problems or notices.
     #[prost(bool, tag = "6")]
     pub more_problems: bool,
     #[prost(string, repeated, tag = "7")]
     pub listeners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "8")]
+    pub notices: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }

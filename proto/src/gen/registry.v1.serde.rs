@@ -3256,6 +3256,12 @@ impl serde::Serialize for BarrierResponse {
         if self.budget.is_some() {
             len += 1;
         }
+        if self.min_drain_left_s != 0 {
+            len += 1;
+        }
+        if !self.stopped.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.BarrierResponse", len)?;
         if let Some(v) = self.header.as_ref() {
             struct_ser.serialize_field("header", v)?;
@@ -3280,6 +3286,12 @@ impl serde::Serialize for BarrierResponse {
         if let Some(v) = self.budget.as_ref() {
             struct_ser.serialize_field("budget", v)?;
         }
+        if self.min_drain_left_s != 0 {
+            struct_ser.serialize_field("minDrainLeftS", &self.min_drain_left_s)?;
+        }
+        if !self.stopped.is_empty() {
+            struct_ser.serialize_field("stopped", &self.stopped)?;
+        }
         struct_ser.end()
     }
 }
@@ -3297,6 +3309,9 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
             "lost",
             "warnings",
             "budget",
+            "min_drain_left_s",
+            "minDrainLeftS",
+            "stopped",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -3308,6 +3323,8 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
             Lost,
             Warnings,
             Budget,
+            MinDrainLeftS,
+            Stopped,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -3337,6 +3354,8 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
                             "lost" => Ok(GeneratedField::Lost),
                             "warnings" => Ok(GeneratedField::Warnings),
                             "budget" => Ok(GeneratedField::Budget),
+                            "minDrainLeftS" | "min_drain_left_s" => Ok(GeneratedField::MinDrainLeftS),
+                            "stopped" => Ok(GeneratedField::Stopped),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -3363,6 +3382,8 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
                 let mut lost__ = None;
                 let mut warnings__ = None;
                 let mut budget__ = None;
+                let mut min_drain_left_s__ = None;
+                let mut stopped__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Header => {
@@ -3409,6 +3430,20 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
                             }
                             budget__ = map_.next_value()?;
                         }
+                        GeneratedField::MinDrainLeftS => {
+                            if min_drain_left_s__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("minDrainLeftS"));
+                            }
+                            min_drain_left_s__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Stopped => {
+                            if stopped__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("stopped"));
+                            }
+                            stopped__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -3422,6 +3457,8 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
                     lost: lost__.unwrap_or_default(),
                     warnings: warnings__.unwrap_or_default(),
                     budget: budget__,
+                    min_drain_left_s: min_drain_left_s__.unwrap_or_default(),
+                    stopped: stopped__.unwrap_or_default(),
                 })
             }
         }
@@ -20353,12 +20390,24 @@ impl serde::Serialize for ListReportsRequest {
         if !self.prefix.is_empty() {
             len += 1;
         }
+        if !self.topic.is_empty() {
+            len += 1;
+        }
+        if !self.service.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ListReportsRequest", len)?;
         if !self.table.is_empty() {
             struct_ser.serialize_field("table", &self.table)?;
         }
         if !self.prefix.is_empty() {
             struct_ser.serialize_field("prefix", &self.prefix)?;
+        }
+        if !self.topic.is_empty() {
+            struct_ser.serialize_field("topic", &self.topic)?;
+        }
+        if !self.service.is_empty() {
+            struct_ser.serialize_field("service", &self.service)?;
         }
         struct_ser.end()
     }
@@ -20372,12 +20421,16 @@ impl<'de> serde::Deserialize<'de> for ListReportsRequest {
         const FIELDS: &[&str] = &[
             "table",
             "prefix",
+            "topic",
+            "service",
         ];
 
         #[allow(clippy::enum_variant_names)]
         enum GeneratedField {
             Table,
             Prefix,
+            Topic,
+            Service,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -20402,6 +20455,8 @@ impl<'de> serde::Deserialize<'de> for ListReportsRequest {
                         match value {
                             "table" => Ok(GeneratedField::Table),
                             "prefix" => Ok(GeneratedField::Prefix),
+                            "topic" => Ok(GeneratedField::Topic),
+                            "service" => Ok(GeneratedField::Service),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -20423,6 +20478,8 @@ impl<'de> serde::Deserialize<'de> for ListReportsRequest {
             {
                 let mut table__ = None;
                 let mut prefix__ = None;
+                let mut topic__ = None;
+                let mut service__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Table => {
@@ -20437,6 +20494,18 @@ impl<'de> serde::Deserialize<'de> for ListReportsRequest {
                             }
                             prefix__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Topic => {
+                            if topic__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("topic"));
+                            }
+                            topic__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Service => {
+                            if service__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("service"));
+                            }
+                            service__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -20445,6 +20514,8 @@ impl<'de> serde::Deserialize<'de> for ListReportsRequest {
                 Ok(ListReportsRequest {
                     table: table__.unwrap_or_default(),
                     prefix: prefix__.unwrap_or_default(),
+                    topic: topic__.unwrap_or_default(),
+                    service: service__.unwrap_or_default(),
                 })
             }
         }
@@ -24864,6 +24935,9 @@ impl serde::Serialize for Obstacle {
         if !self.reason.is_empty() {
             len += 1;
         }
+        if !self.cause.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.Obstacle", len)?;
         if !self.instance_id.is_empty() {
             struct_ser.serialize_field("instanceId", &self.instance_id)?;
@@ -24875,6 +24949,9 @@ impl serde::Serialize for Obstacle {
         }
         if !self.reason.is_empty() {
             struct_ser.serialize_field("reason", &self.reason)?;
+        }
+        if !self.cause.is_empty() {
+            struct_ser.serialize_field("cause", &self.cause)?;
         }
         struct_ser.end()
     }
@@ -24890,6 +24967,7 @@ impl<'de> serde::Deserialize<'de> for Obstacle {
             "instanceId",
             "kind",
             "reason",
+            "cause",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -24897,6 +24975,7 @@ impl<'de> serde::Deserialize<'de> for Obstacle {
             InstanceId,
             Kind,
             Reason,
+            Cause,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -24922,6 +25001,7 @@ impl<'de> serde::Deserialize<'de> for Obstacle {
                             "instanceId" | "instance_id" => Ok(GeneratedField::InstanceId),
                             "kind" => Ok(GeneratedField::Kind),
                             "reason" => Ok(GeneratedField::Reason),
+                            "cause" => Ok(GeneratedField::Cause),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -24944,6 +25024,7 @@ impl<'de> serde::Deserialize<'de> for Obstacle {
                 let mut instance_id__ = None;
                 let mut kind__ = None;
                 let mut reason__ = None;
+                let mut cause__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::InstanceId => {
@@ -24964,6 +25045,12 @@ impl<'de> serde::Deserialize<'de> for Obstacle {
                             }
                             reason__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Cause => {
+                            if cause__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("cause"));
+                            }
+                            cause__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -24973,6 +25060,7 @@ impl<'de> serde::Deserialize<'de> for Obstacle {
                     instance_id: instance_id__.unwrap_or_default(),
                     kind: kind__.unwrap_or_default(),
                     reason: reason__.unwrap_or_default(),
+                    cause: cause__.unwrap_or_default(),
                 })
             }
         }
@@ -25371,6 +25459,9 @@ impl serde::Serialize for ParticipantReport {
         if !self.listeners.is_empty() {
             len += 1;
         }
+        if !self.notices.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ParticipantReport", len)?;
         if let Some(v) = self.participant.as_ref() {
             struct_ser.serialize_field("participant", v)?;
@@ -25393,6 +25484,9 @@ impl serde::Serialize for ParticipantReport {
         if !self.listeners.is_empty() {
             struct_ser.serialize_field("listeners", &self.listeners)?;
         }
+        if !self.notices.is_empty() {
+            struct_ser.serialize_field("notices", &self.notices)?;
+        }
         struct_ser.end()
     }
 }
@@ -25411,6 +25505,7 @@ impl<'de> serde::Deserialize<'de> for ParticipantReport {
             "more_problems",
             "moreProblems",
             "listeners",
+            "notices",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -25422,6 +25517,7 @@ impl<'de> serde::Deserialize<'de> for ParticipantReport {
             Problems,
             MoreProblems,
             Listeners,
+            Notices,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -25451,6 +25547,7 @@ impl<'de> serde::Deserialize<'de> for ParticipantReport {
                             "problems" => Ok(GeneratedField::Problems),
                             "moreProblems" | "more_problems" => Ok(GeneratedField::MoreProblems),
                             "listeners" => Ok(GeneratedField::Listeners),
+                            "notices" => Ok(GeneratedField::Notices),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -25477,6 +25574,7 @@ impl<'de> serde::Deserialize<'de> for ParticipantReport {
                 let mut problems__ = None;
                 let mut more_problems__ = None;
                 let mut listeners__ = None;
+                let mut notices__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Participant => {
@@ -25521,6 +25619,12 @@ impl<'de> serde::Deserialize<'de> for ParticipantReport {
                             }
                             listeners__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Notices => {
+                            if notices__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("notices"));
+                            }
+                            notices__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -25534,6 +25638,7 @@ impl<'de> serde::Deserialize<'de> for ParticipantReport {
                     problems: problems__.unwrap_or_default(),
                     more_problems: more_problems__.unwrap_or_default(),
                     listeners: listeners__.unwrap_or_default(),
+                    notices: notices__.unwrap_or_default(),
                 })
             }
         }
@@ -29589,9 +29694,6 @@ impl serde::Serialize for ReportRequest {
         if !self.history.is_empty() {
             len += 1;
         }
-        if !self.settings_history.is_empty() {
-            len += 1;
-        }
         if !self.earlier_histories.is_empty() {
             len += 1;
         }
@@ -29602,6 +29704,12 @@ impl serde::Serialize for ReportRequest {
             len += 1;
         }
         if !self.selective_routes.is_empty() {
+            len += 1;
+        }
+        if !self.notices.is_empty() {
+            len += 1;
+        }
+        if !self.ended_notices.is_empty() {
             len += 1;
         }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ReportRequest", len)?;
@@ -29623,9 +29731,6 @@ impl serde::Serialize for ReportRequest {
         if !self.history.is_empty() {
             struct_ser.serialize_field("history", &self.history)?;
         }
-        if !self.settings_history.is_empty() {
-            struct_ser.serialize_field("settingsHistory", &self.settings_history)?;
-        }
         if !self.earlier_histories.is_empty() {
             struct_ser.serialize_field("earlierHistories", &self.earlier_histories)?;
         }
@@ -29637,6 +29742,12 @@ impl serde::Serialize for ReportRequest {
         }
         if !self.selective_routes.is_empty() {
             struct_ser.serialize_field("selectiveRoutes", &self.selective_routes)?;
+        }
+        if !self.notices.is_empty() {
+            struct_ser.serialize_field("notices", &self.notices)?;
+        }
+        if !self.ended_notices.is_empty() {
+            struct_ser.serialize_field("endedNotices", &self.ended_notices)?;
         }
         struct_ser.end()
     }
@@ -29654,14 +29765,15 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
             "problems",
             "listeners",
             "history",
-            "settings_history",
-            "settingsHistory",
             "earlier_histories",
             "earlierHistories",
             "traffic",
             "closing",
             "selective_routes",
             "selectiveRoutes",
+            "notices",
+            "ended_notices",
+            "endedNotices",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -29672,11 +29784,12 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
             Problems,
             Listeners,
             History,
-            SettingsHistory,
             EarlierHistories,
             Traffic,
             Closing,
             SelectiveRoutes,
+            Notices,
+            EndedNotices,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -29705,11 +29818,12 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
                             "problems" => Ok(GeneratedField::Problems),
                             "listeners" => Ok(GeneratedField::Listeners),
                             "history" => Ok(GeneratedField::History),
-                            "settingsHistory" | "settings_history" => Ok(GeneratedField::SettingsHistory),
                             "earlierHistories" | "earlier_histories" => Ok(GeneratedField::EarlierHistories),
                             "traffic" => Ok(GeneratedField::Traffic),
                             "closing" => Ok(GeneratedField::Closing),
                             "selectiveRoutes" | "selective_routes" => Ok(GeneratedField::SelectiveRoutes),
+                            "notices" => Ok(GeneratedField::Notices),
+                            "endedNotices" | "ended_notices" => Ok(GeneratedField::EndedNotices),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -29735,11 +29849,12 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
                 let mut problems__ = None;
                 let mut listeners__ = None;
                 let mut history__ = None;
-                let mut settings_history__ = None;
                 let mut earlier_histories__ = None;
                 let mut traffic__ = None;
                 let mut closing__ = None;
                 let mut selective_routes__ = None;
+                let mut notices__ = None;
+                let mut ended_notices__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Acknowledgement => {
@@ -29778,12 +29893,6 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
                             }
                             history__ = Some(map_.next_value()?);
                         }
-                        GeneratedField::SettingsHistory => {
-                            if settings_history__.is_some() {
-                                return Err(serde::de::Error::duplicate_field("settingsHistory"));
-                            }
-                            settings_history__ = Some(map_.next_value()?);
-                        }
                         GeneratedField::EarlierHistories => {
                             if earlier_histories__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("earlierHistories"));
@@ -29808,6 +29917,18 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
                             }
                             selective_routes__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Notices => {
+                            if notices__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("notices"));
+                            }
+                            notices__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::EndedNotices => {
+                            if ended_notices__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("endedNotices"));
+                            }
+                            ended_notices__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -29820,11 +29941,12 @@ impl<'de> serde::Deserialize<'de> for ReportRequest {
                     problems: problems__.unwrap_or_default(),
                     listeners: listeners__.unwrap_or_default(),
                     history: history__.unwrap_or_default(),
-                    settings_history: settings_history__.unwrap_or_default(),
                     earlier_histories: earlier_histories__.unwrap_or_default(),
                     traffic: traffic__,
                     closing: closing__.unwrap_or_default(),
                     selective_routes: selective_routes__.unwrap_or_default(),
+                    notices: notices__.unwrap_or_default(),
+                    ended_notices: ended_notices__.unwrap_or_default(),
                 })
             }
         }
@@ -32351,6 +32473,9 @@ impl serde::Serialize for Rotation {
         if !self.reason.is_empty() {
             len += 1;
         }
+        if !self.cause.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.Rotation", len)?;
         if !self.id.is_empty() {
             struct_ser.serialize_field("id", &self.id)?;
@@ -32366,6 +32491,9 @@ impl serde::Serialize for Rotation {
         if !self.reason.is_empty() {
             struct_ser.serialize_field("reason", &self.reason)?;
         }
+        if !self.cause.is_empty() {
+            struct_ser.serialize_field("cause", &self.cause)?;
+        }
         struct_ser.end()
     }
 }
@@ -32380,6 +32508,7 @@ impl<'de> serde::Deserialize<'de> for Rotation {
             "name",
             "state",
             "reason",
+            "cause",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -32388,6 +32517,7 @@ impl<'de> serde::Deserialize<'de> for Rotation {
             Name,
             State,
             Reason,
+            Cause,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -32414,6 +32544,7 @@ impl<'de> serde::Deserialize<'de> for Rotation {
                             "name" => Ok(GeneratedField::Name),
                             "state" => Ok(GeneratedField::State),
                             "reason" => Ok(GeneratedField::Reason),
+                            "cause" => Ok(GeneratedField::Cause),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -32437,6 +32568,7 @@ impl<'de> serde::Deserialize<'de> for Rotation {
                 let mut name__ = None;
                 let mut state__ = None;
                 let mut reason__ = None;
+                let mut cause__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Id => {
@@ -32463,6 +32595,12 @@ impl<'de> serde::Deserialize<'de> for Rotation {
                             }
                             reason__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Cause => {
+                            if cause__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("cause"));
+                            }
+                            cause__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -32473,6 +32611,7 @@ impl<'de> serde::Deserialize<'de> for Rotation {
                     name: name__.unwrap_or_default(),
                     state: state__.unwrap_or_default(),
                     reason: reason__.unwrap_or_default(),
+                    cause: cause__.unwrap_or_default(),
                 })
             }
         }
@@ -37801,6 +37940,747 @@ impl<'de> serde::Deserialize<'de> for StoredToken {
         deserializer.deserialize_struct("registry.v1.StoredToken", FIELDS, GeneratedVisitor)
     }
 }
+impl serde::Serialize for SyncRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.service.is_empty() {
+            len += 1;
+        }
+        if !self.cluster_id.is_empty() {
+            len += 1;
+        }
+        if self.after_revision != 0 {
+            len += 1;
+        }
+        if self.min_revision != 0 {
+            len += 1;
+        }
+        if !self.history.is_empty() {
+            len += 1;
+        }
+        if !self.cursor.is_empty() {
+            len += 1;
+        }
+        if !self.participant.is_empty() {
+            len += 1;
+        }
+        if self.default_pool {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.SyncRequest", len)?;
+        if !self.service.is_empty() {
+            struct_ser.serialize_field("service", &self.service)?;
+        }
+        if !self.cluster_id.is_empty() {
+            struct_ser.serialize_field("clusterId", &self.cluster_id)?;
+        }
+        if self.after_revision != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("afterRevision", ToString::to_string(&self.after_revision).as_str())?;
+        }
+        if self.min_revision != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("minRevision", ToString::to_string(&self.min_revision).as_str())?;
+        }
+        if !self.history.is_empty() {
+            struct_ser.serialize_field("history", &self.history)?;
+        }
+        if !self.cursor.is_empty() {
+            struct_ser.serialize_field("cursor", &self.cursor)?;
+        }
+        if !self.participant.is_empty() {
+            struct_ser.serialize_field("participant", &self.participant)?;
+        }
+        if self.default_pool {
+            struct_ser.serialize_field("defaultPool", &self.default_pool)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for SyncRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "service",
+            "cluster_id",
+            "clusterId",
+            "after_revision",
+            "afterRevision",
+            "min_revision",
+            "minRevision",
+            "history",
+            "cursor",
+            "participant",
+            "default_pool",
+            "defaultPool",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Service,
+            ClusterId,
+            AfterRevision,
+            MinRevision,
+            History,
+            Cursor,
+            Participant,
+            DefaultPool,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "service" => Ok(GeneratedField::Service),
+                            "clusterId" | "cluster_id" => Ok(GeneratedField::ClusterId),
+                            "afterRevision" | "after_revision" => Ok(GeneratedField::AfterRevision),
+                            "minRevision" | "min_revision" => Ok(GeneratedField::MinRevision),
+                            "history" => Ok(GeneratedField::History),
+                            "cursor" => Ok(GeneratedField::Cursor),
+                            "participant" => Ok(GeneratedField::Participant),
+                            "defaultPool" | "default_pool" => Ok(GeneratedField::DefaultPool),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = SyncRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.SyncRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<SyncRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut service__ = None;
+                let mut cluster_id__ = None;
+                let mut after_revision__ = None;
+                let mut min_revision__ = None;
+                let mut history__ = None;
+                let mut cursor__ = None;
+                let mut participant__ = None;
+                let mut default_pool__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Service => {
+                            if service__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("service"));
+                            }
+                            service__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::ClusterId => {
+                            if cluster_id__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("clusterId"));
+                            }
+                            cluster_id__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::AfterRevision => {
+                            if after_revision__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("afterRevision"));
+                            }
+                            after_revision__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::MinRevision => {
+                            if min_revision__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("minRevision"));
+                            }
+                            min_revision__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::History => {
+                            if history__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("history"));
+                            }
+                            history__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Cursor => {
+                            if cursor__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("cursor"));
+                            }
+                            cursor__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Participant => {
+                            if participant__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("participant"));
+                            }
+                            participant__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::DefaultPool => {
+                            if default_pool__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("defaultPool"));
+                            }
+                            default_pool__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(SyncRequest {
+                    service: service__.unwrap_or_default(),
+                    cluster_id: cluster_id__.unwrap_or_default(),
+                    after_revision: after_revision__.unwrap_or_default(),
+                    min_revision: min_revision__.unwrap_or_default(),
+                    history: history__.unwrap_or_default(),
+                    cursor: cursor__.unwrap_or_default(),
+                    participant: participant__.unwrap_or_default(),
+                    default_pool: default_pool__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.SyncRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for SyncResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.header.is_some() {
+            len += 1;
+        }
+        if self.continues {
+            len += 1;
+        }
+        if self.settings.is_some() {
+            len += 1;
+        }
+        if self.rows.is_some() {
+            len += 1;
+        }
+        if !self.cursor.is_empty() {
+            len += 1;
+        }
+        if !self.history.is_empty() {
+            len += 1;
+        }
+        if self.history_lost {
+            len += 1;
+        }
+        if self.kind.is_some() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.SyncResponse", len)?;
+        if let Some(v) = self.header.as_ref() {
+            struct_ser.serialize_field("header", v)?;
+        }
+        if self.continues {
+            struct_ser.serialize_field("continues", &self.continues)?;
+        }
+        if let Some(v) = self.settings.as_ref() {
+            struct_ser.serialize_field("settings", v)?;
+        }
+        if let Some(v) = self.rows.as_ref() {
+            struct_ser.serialize_field("rows", v)?;
+        }
+        if !self.cursor.is_empty() {
+            struct_ser.serialize_field("cursor", &self.cursor)?;
+        }
+        if !self.history.is_empty() {
+            struct_ser.serialize_field("history", &self.history)?;
+        }
+        if self.history_lost {
+            struct_ser.serialize_field("historyLost", &self.history_lost)?;
+        }
+        if let Some(v) = self.kind.as_ref() {
+            match v {
+                sync_response::Kind::Reset(v) => {
+                    struct_ser.serialize_field("reset", v)?;
+                }
+                sync_response::Kind::Events(v) => {
+                    struct_ser.serialize_field("events", v)?;
+                }
+                sync_response::Kind::Progress(v) => {
+                    struct_ser.serialize_field("progress", v)?;
+                }
+            }
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for SyncResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "header",
+            "continues",
+            "settings",
+            "rows",
+            "cursor",
+            "history",
+            "history_lost",
+            "historyLost",
+            "reset",
+            "events",
+            "progress",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Header,
+            Continues,
+            Settings,
+            Rows,
+            Cursor,
+            History,
+            HistoryLost,
+            Reset,
+            Events,
+            Progress,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "header" => Ok(GeneratedField::Header),
+                            "continues" => Ok(GeneratedField::Continues),
+                            "settings" => Ok(GeneratedField::Settings),
+                            "rows" => Ok(GeneratedField::Rows),
+                            "cursor" => Ok(GeneratedField::Cursor),
+                            "history" => Ok(GeneratedField::History),
+                            "historyLost" | "history_lost" => Ok(GeneratedField::HistoryLost),
+                            "reset" => Ok(GeneratedField::Reset),
+                            "events" => Ok(GeneratedField::Events),
+                            "progress" => Ok(GeneratedField::Progress),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = SyncResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.SyncResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<SyncResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut header__ = None;
+                let mut continues__ = None;
+                let mut settings__ = None;
+                let mut rows__ = None;
+                let mut cursor__ = None;
+                let mut history__ = None;
+                let mut history_lost__ = None;
+                let mut kind__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Header => {
+                            if header__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("header"));
+                            }
+                            header__ = map_.next_value()?;
+                        }
+                        GeneratedField::Continues => {
+                            if continues__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("continues"));
+                            }
+                            continues__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Settings => {
+                            if settings__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("settings"));
+                            }
+                            settings__ = map_.next_value()?;
+                        }
+                        GeneratedField::Rows => {
+                            if rows__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("rows"));
+                            }
+                            rows__ = map_.next_value()?;
+                        }
+                        GeneratedField::Cursor => {
+                            if cursor__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("cursor"));
+                            }
+                            cursor__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::History => {
+                            if history__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("history"));
+                            }
+                            history__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::HistoryLost => {
+                            if history_lost__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("historyLost"));
+                            }
+                            history_lost__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Reset => {
+                            if kind__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("reset"));
+                            }
+                            kind__ = map_.next_value::<::std::option::Option<_>>()?.map(sync_response::Kind::Reset)
+;
+                        }
+                        GeneratedField::Events => {
+                            if kind__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("events"));
+                            }
+                            kind__ = map_.next_value::<::std::option::Option<_>>()?.map(sync_response::Kind::Events)
+;
+                        }
+                        GeneratedField::Progress => {
+                            if kind__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("progress"));
+                            }
+                            kind__ = map_.next_value::<::std::option::Option<_>>()?.map(sync_response::Kind::Progress)
+;
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(SyncResponse {
+                    header: header__,
+                    continues: continues__.unwrap_or_default(),
+                    settings: settings__,
+                    rows: rows__,
+                    cursor: cursor__.unwrap_or_default(),
+                    history: history__.unwrap_or_default(),
+                    history_lost: history_lost__.unwrap_or_default(),
+                    kind: kind__,
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.SyncResponse", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for SyncRows {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.table.is_empty() {
+            len += 1;
+        }
+        if self.reset_rows {
+            len += 1;
+        }
+        if !self.rows.is_empty() {
+            len += 1;
+        }
+        if self.table_revision != 0 {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.SyncRows", len)?;
+        if !self.table.is_empty() {
+            struct_ser.serialize_field("table", &self.table)?;
+        }
+        if self.reset_rows {
+            struct_ser.serialize_field("resetRows", &self.reset_rows)?;
+        }
+        if !self.rows.is_empty() {
+            struct_ser.serialize_field("rows", &self.rows)?;
+        }
+        if self.table_revision != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("tableRevision", ToString::to_string(&self.table_revision).as_str())?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for SyncRows {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "table",
+            "reset_rows",
+            "resetRows",
+            "rows",
+            "table_revision",
+            "tableRevision",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Table,
+            ResetRows,
+            Rows,
+            TableRevision,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "table" => Ok(GeneratedField::Table),
+                            "resetRows" | "reset_rows" => Ok(GeneratedField::ResetRows),
+                            "rows" => Ok(GeneratedField::Rows),
+                            "tableRevision" | "table_revision" => Ok(GeneratedField::TableRevision),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = SyncRows;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.SyncRows")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<SyncRows, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut table__ = None;
+                let mut reset_rows__ = None;
+                let mut rows__ = None;
+                let mut table_revision__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Table => {
+                            if table__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("table"));
+                            }
+                            table__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::ResetRows => {
+                            if reset_rows__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("resetRows"));
+                            }
+                            reset_rows__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Rows => {
+                            if rows__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("rows"));
+                            }
+                            rows__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::TableRevision => {
+                            if table_revision__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("tableRevision"));
+                            }
+                            table_revision__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(SyncRows {
+                    table: table__.unwrap_or_default(),
+                    reset_rows: reset_rows__.unwrap_or_default(),
+                    rows: rows__.unwrap_or_default(),
+                    table_revision: table_revision__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.SyncRows", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for SyncSettings {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.settings_revision != 0 {
+            len += 1;
+        }
+        if !self.settings.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.SyncSettings", len)?;
+        if self.settings_revision != 0 {
+            #[allow(clippy::needless_borrow)]
+            #[allow(clippy::needless_borrows_for_generic_args)]
+            struct_ser.serialize_field("settingsRevision", ToString::to_string(&self.settings_revision).as_str())?;
+        }
+        if !self.settings.is_empty() {
+            struct_ser.serialize_field("settings", &self.settings)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for SyncSettings {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "settings_revision",
+            "settingsRevision",
+            "settings",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            SettingsRevision,
+            Settings,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "settingsRevision" | "settings_revision" => Ok(GeneratedField::SettingsRevision),
+                            "settings" => Ok(GeneratedField::Settings),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = SyncSettings;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.SyncSettings")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<SyncSettings, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut settings_revision__ = None;
+                let mut settings__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::SettingsRevision => {
+                            if settings_revision__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("settingsRevision"));
+                            }
+                            settings_revision__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Settings => {
+                            if settings__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("settings"));
+                            }
+                            settings__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(SyncSettings {
+                    settings_revision: settings_revision__.unwrap_or_default(),
+                    settings: settings__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.SyncSettings", FIELDS, GeneratedVisitor)
+    }
+}
 impl serde::Serialize for TablePosition {
     #[allow(deprecated)]
     fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
@@ -40174,6 +41054,9 @@ impl serde::Serialize for Unconfirmed {
         if !self.reason.is_empty() {
             len += 1;
         }
+        if !self.cause.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.Unconfirmed", len)?;
         if !self.id.is_empty() {
             struct_ser.serialize_field("id", &self.id)?;
@@ -40183,6 +41066,9 @@ impl serde::Serialize for Unconfirmed {
         }
         if !self.reason.is_empty() {
             struct_ser.serialize_field("reason", &self.reason)?;
+        }
+        if !self.cause.is_empty() {
+            struct_ser.serialize_field("cause", &self.cause)?;
         }
         struct_ser.end()
     }
@@ -40197,6 +41083,7 @@ impl<'de> serde::Deserialize<'de> for Unconfirmed {
             "id",
             "name",
             "reason",
+            "cause",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -40204,6 +41091,7 @@ impl<'de> serde::Deserialize<'de> for Unconfirmed {
             Id,
             Name,
             Reason,
+            Cause,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -40229,6 +41117,7 @@ impl<'de> serde::Deserialize<'de> for Unconfirmed {
                             "id" => Ok(GeneratedField::Id),
                             "name" => Ok(GeneratedField::Name),
                             "reason" => Ok(GeneratedField::Reason),
+                            "cause" => Ok(GeneratedField::Cause),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -40251,6 +41140,7 @@ impl<'de> serde::Deserialize<'de> for Unconfirmed {
                 let mut id__ = None;
                 let mut name__ = None;
                 let mut reason__ = None;
+                let mut cause__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Id => {
@@ -40271,6 +41161,12 @@ impl<'de> serde::Deserialize<'de> for Unconfirmed {
                             }
                             reason__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Cause => {
+                            if cause__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("cause"));
+                            }
+                            cause__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -40280,6 +41176,7 @@ impl<'de> serde::Deserialize<'de> for Unconfirmed {
                     id: id__.unwrap_or_default(),
                     name: name__.unwrap_or_default(),
                     reason: reason__.unwrap_or_default(),
+                    cause: cause__.unwrap_or_default(),
                 })
             }
         }
@@ -41242,9 +42139,6 @@ impl serde::Serialize for WaitTableRequest {
         if self.table_revision != 0 {
             len += 1;
         }
-        if !self.feature.is_empty() {
-            len += 1;
-        }
         if !self.keys.is_empty() {
             len += 1;
         }
@@ -41262,9 +42156,6 @@ impl serde::Serialize for WaitTableRequest {
             #[allow(clippy::needless_borrow)]
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("tableRevision", ToString::to_string(&self.table_revision).as_str())?;
-        }
-        if !self.feature.is_empty() {
-            struct_ser.serialize_field("feature", &self.feature)?;
         }
         if !self.keys.is_empty() {
             struct_ser.serialize_field("keys", &self.keys)?;
@@ -41288,7 +42179,6 @@ impl<'de> serde::Deserialize<'de> for WaitTableRequest {
             "table",
             "table_revision",
             "tableRevision",
-            "feature",
             "keys",
             "strict",
             "deadline_ms",
@@ -41299,7 +42189,6 @@ impl<'de> serde::Deserialize<'de> for WaitTableRequest {
         enum GeneratedField {
             Table,
             TableRevision,
-            Feature,
             Keys,
             Strict,
             DeadlineMs,
@@ -41327,7 +42216,6 @@ impl<'de> serde::Deserialize<'de> for WaitTableRequest {
                         match value {
                             "table" => Ok(GeneratedField::Table),
                             "tableRevision" | "table_revision" => Ok(GeneratedField::TableRevision),
-                            "feature" => Ok(GeneratedField::Feature),
                             "keys" => Ok(GeneratedField::Keys),
                             "strict" => Ok(GeneratedField::Strict),
                             "deadlineMs" | "deadline_ms" => Ok(GeneratedField::DeadlineMs),
@@ -41352,7 +42240,6 @@ impl<'de> serde::Deserialize<'de> for WaitTableRequest {
             {
                 let mut table__ = None;
                 let mut table_revision__ = None;
-                let mut feature__ = None;
                 let mut keys__ = None;
                 let mut strict__ = None;
                 let mut deadline_ms__ = None;
@@ -41371,12 +42258,6 @@ impl<'de> serde::Deserialize<'de> for WaitTableRequest {
                             table_revision__ = 
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
-                        }
-                        GeneratedField::Feature => {
-                            if feature__.is_some() {
-                                return Err(serde::de::Error::duplicate_field("feature"));
-                            }
-                            feature__ = Some(map_.next_value()?);
                         }
                         GeneratedField::Keys => {
                             if keys__.is_some() {
@@ -41406,7 +42287,6 @@ impl<'de> serde::Deserialize<'de> for WaitTableRequest {
                 Ok(WaitTableRequest {
                     table: table__.unwrap_or_default(),
                     table_revision: table_revision__.unwrap_or_default(),
-                    feature: feature__.unwrap_or_default(),
                     keys: keys__.unwrap_or_default(),
                     strict: strict__.unwrap_or_default(),
                     deadline_ms: deadline_ms__,

@@ -40,7 +40,7 @@ const VERSION: u16 = 11;
 /// differently, needs the next level. It must not be replicated until
 /// [`Catalog::feature_level`](super::Catalog::feature_level) has reached that level, which means that every member
 /// supports it.
-pub const FEATURE_LEVEL: u32 = 10;
+pub const FEATURE_LEVEL: u32 = 11;
 
 /// The lowest feature level at which a node serves. A leader raises a new cluster, or one that has stored a lower level,
 /// to this level first.

@@ -54,6 +54,14 @@ pub enum Error {
     /// The sequence number is older than the client's deduplication window. The request may have been applied once.
     #[error("the client's sequence number is too old to deduplicate the request")]
     StaleSequence,
+    /// The routes cannot be changed as requested.
+    #[error("{why}")]
+    RoutesRefused {
+        /// One of [`flux_records::route_refusal`].
+        cause: &'static str,
+        /// Names the route and the remedy.
+        why: String,
+    },
     /// A deploy or restart would take away the copies that a lost balancer uses.
     #[error("{why}")]
     LostBalancers {
@@ -107,6 +115,11 @@ pub enum Error {
 }
 
 impl Error {
+    /// Returns what tells this refusal from others with the same code, if clients act on that.
+    pub fn cause(&self) -> Option<&'static str> {
+        if let Self::RoutesRefused { cause, .. } = self { Some(cause) } else { None }
+    }
+
     /// A stable name: `reason` of ErrorInfo, `code` of problem+json.
     pub fn code(&self) -> &'static str {
         match self {
@@ -117,6 +130,7 @@ impl Error {
             Self::Precondition { .. } | Self::RowChanged { .. } | Self::KeyCondition { .. } => "PRECONDITION",
             Self::Superseded { .. } => "SUPERSEDED",
             Self::StaleSequence => "STALE_SEQUENCE",
+            Self::RoutesRefused { .. } => "REFUSED",
             Self::LostBalancers { .. } => "LOST_BALANCERS",
             Self::Invalid { .. } => "INVALID",
             Self::Compacted { .. } => "COMPACTED",

@@ -40,7 +40,7 @@ use self::{latency::Observed, readers::Readers, relay::Relay};
 pub(crate) use self::{
     lineage::{log_rollback, rollback_command},
     logs::PAGE_WAIT,
-    message::{Call, DeployCall, DeployResponse, LogCall, Reply, Response},
+    message::{Call, DeployCall, DeployResponse, JSON_CALLS_LEVEL, LogCall, Reply, Response},
 };
 pub use self::{
     message::NodeReport,
@@ -154,14 +154,23 @@ impl Coordinator {
             let late = |_| Err(Error::Unknown { why: "timed out waiting for a quorum".into() });
             return timeout_at(deadline, self.serve(call)).await.unwrap_or_else(late);
         }
-        decode_reply(&self.0.consensus.forward_deploy(envelope::encode(call).into(), deadline).await?)
+        let forward = |call: &Call| self.0.consensus.forward_deploy(envelope::encode(call).into(), deadline);
+        if !call.needs_json() || self.0.watchable.read(Catalog::feature_level) < JSON_CALLS_LEVEL {
+            return decode_reply(&forward(call).await?);
+        }
+        let call = Call::InJson(serde_json::to_string(call).expect("a call is plain data"));
+        serde_json::from_slice(&forward(&call).await?).map_err(unreadable_reply)
     }
 
     /// Serves a call that another node forwarded.
     pub async fn serve_encoded(self, call: Bytes) -> Result<Bytes, Error> {
-        let call = envelope::decode(&call)
-            .map_err(|error| Error::Refused { why: format!("failed to decode a forwarded call: {error}") })?;
-        Ok(envelope::encode(&self.serve(&call).await?).into())
+        match envelope::decode(&call).map_err(unreadable_call)? {
+            Call::InJson(call) => {
+                let reply = self.serve(&serde_json::from_str(&call).map_err(unreadable_call)?).await?;
+                Ok(serde_json::to_vec(&reply).expect("a reply is plain data").into())
+            }
+            call => Ok(envelope::encode(&self.serve(&call).await?).into()),
+        }
     }
 
     /// A call for the leader returns [`Error::NoLeader`] unless this node is the confirmed leader throughout.
@@ -182,8 +191,10 @@ impl Coordinator {
                 inner.acknowledge(term()?, ack, Some(&extension)).await?
             }
             Call::WaitTable { barrier, hold } => inner.wait_table(term()?, barrier, until(hold)).await?,
-            Call::ListReports { table, prefix } => Ok(Response::Reports(
-                inner.read(|term, _, now| term.tracker.reports(*table, prefix, now)).await?,
+            Call::ListReports { table, prefix, notices } => Ok(Response::Reports(
+                inner
+                    .read(|term, _, now| term.tracker.reports(*table, prefix, notices.as_ref(), now))
+                    .await?,
             )),
             Call::Wait { barrier, cause, hold } => {
                 // A call that does not wait only asks for the current state, and is not listed as a barrier.
@@ -225,6 +236,7 @@ impl Coordinator {
                 inner.read(|term, catalog, now| term.traffic.list(catalog, filter, now)).await?,
             )),
             Call::Unused(unused) => match *unused {},
+            Call::InJson(_) => return Err(unreadable_call("it is encoded twice")),
             Call::Json(call) => Ok(Response::Json(Box::pin(inner.serve_json(term()?, call)).await?)),
             Call::UnservedRoutes => Ok(Response::UnservedRoutes(Box::pin(inner.unserved_routes()).await?)),
             Call::Losses { service, hosts } => {
@@ -464,8 +476,15 @@ impl Inner {
 }
 
 fn decode_reply(reply: &[u8]) -> Result<Reply, Error> {
-    envelope::decode(reply)
-        .map_err(|error| Error::Unknown { why: format!("failed to decode another node's response: {error}") })
+    envelope::decode(reply).map_err(unreadable_reply)
+}
+
+fn unreadable_reply(error: impl std::fmt::Display) -> Error {
+    Error::Unknown { why: format!("failed to decode another node's response: {error}") }
+}
+
+fn unreadable_call(error: impl std::fmt::Display) -> Error {
+    Error::Refused { why: format!("failed to decode a forwarded call: {error}") }
 }
 
 fn kind_label(kind: BarrierKind) -> &'static str {

@@ -45,7 +45,7 @@ pub use self::{
         lookups::{Lookup, RecentChanges, Visibility},
         pages::PageRequest,
         pipeline::{CallResponse, Done, Pipeline},
-        watches::Watcher,
+        watches::{Feed, FeedRequest, FeedStep, StateChanges, Watcher},
         writes::Caller,
     },
     internal::Audience,

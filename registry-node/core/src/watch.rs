@@ -9,6 +9,7 @@ mod topic;
 
 pub use registry_catalog::history::{Batch, History, Slice};
 
+pub(crate) use self::store::{Revisions, Step, StepWatcher};
 pub use self::{
     key_history::{KeyChanges, KeySelector},
     store::{Changes, InstanceHistory, Recent, TooManyResets, Update, Waiter, WatchableStore, Watcher},

@@ -23,6 +23,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use flux_records::{Cause, json_only};
 use registry_catalog::{Catalog, InstanceId, Participant, Phase, Refusal, ServiceName, Spec, tables::Table};
 use serde::{Deserialize, Serialize};
 
@@ -35,8 +36,10 @@ pub use self::{
     rotation::{Rotation, RotationList, RotationState, RotationSummary},
     selectors::{SELECTOR_BYTES_MAX, Selectors},
     shortages::{FileRoute, Need, Shortage, Target, UnservedRoutes, placement_shortages},
-    tables::{Details, Extension, ParticipantReport, Problem, ProblemKind, TableBarrier, TableVerdict},
-    verdict::{Barrier, BarrierKind, Goal, Unconfirmed, Verdict},
+    tables::{
+        Details, Extension, NoticeFilter, ParticipantReport, Problem, ProblemKind, TableBarrier, TableVerdict,
+    },
+    verdict::{Barrier, BarrierKind, Goal, NO_REPORT, Unconfirmed, Verdict},
 };
 
 /// A participant is unreachable after this much silence, which is three missed acknowledgements. One that acknowledges
@@ -76,6 +79,9 @@ pub struct Obstacle {
     pub kind: ObstacleKind,
     /// The participant's description.
     pub reason: String,
+    /// Why the instance is not in rotation.
+    #[serde(default, with = "json_only")]
+    pub cause: Cause,
 }
 
 /// A participant's report of its state.
@@ -433,9 +439,9 @@ impl Report {
         changed || !ack.cleared.is_empty() || !ack.obstacles.is_empty()
     }
 
-    /// Returns the reason for the instance's obstacle, if it has one of this kind.
-    fn obstacle(&self, id: &InstanceId, kind: ObstacleKind) -> Option<&str> {
-        self.obstacles.get(id).filter(|obstacle| obstacle.kind == kind).map(|obstacle| &*obstacle.reason)
+    /// Returns the instance's obstacle, if it has one of this kind.
+    fn obstacle(&self, id: &InstanceId, kind: ObstacleKind) -> Option<&Obstacle> {
+        self.obstacles.get(id).filter(|obstacle| obstacle.kind == kind)
     }
 
     fn not_ready(&self) -> impl Iterator<Item = &InstanceId> {

@@ -34,7 +34,7 @@ pub use flux_records::{
 };
 
 pub use self::{
-    leader::{Engine, FEATURE, Heard, Transition},
+    leader::{Engine, Heard, Transition},
     record::{
         Deploy, DeployKind, DeployPlan, Ending, Findings, HISTORY_MAX, HostState, HostStatus,
         RESTART_HOLD_MS, Stage, check_version, clip,

@@ -1,14 +1,10 @@
-//! Tells from the headers of a watch whether it comes from a balancer.
+//! Tells from the headers of a watch whether it comes from a balancer of 0.1.6, which must not miss an internal service.
 
 use axum::http::HeaderMap;
-use flux_records::internal::{DEFAULT_POOL_PARTICIPANT, PARTICIPANT, WATCHER_HEADER};
+use flux_records::internal::{PARTICIPANT, WATCHER_HEADER};
 use registry_core::registry::Audience;
 
 /// Returns `None` for any other client.
 pub fn of(headers: &HeaderMap) -> Option<Audience> {
-    match headers.get(WATCHER_HEADER)?.to_str().ok()? {
-        PARTICIPANT => Some(Audience::Balancer),
-        DEFAULT_POOL_PARTICIPANT => Some(Audience::DefaultPool),
-        _ => None,
-    }
+    (headers.get(WATCHER_HEADER)? == PARTICIPANT).then_some(Audience::Balancer)
 }

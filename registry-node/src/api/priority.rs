@@ -8,11 +8,12 @@ use proto::calls::{self, Call};
 use crate::http::overload::is_probe_path;
 
 /// The reads that keep their priority: those that find and diagnose a node, and the feeds of the balancers.
-static URGENT: [&Call; 6] = [
+static URGENT: [&Call; 7] = [
     &calls::ADMIN_MEMBERS,
     &calls::ADMIN_STATUS,
     &calls::OVERVIEW_LIST_NODES,
     &calls::REGISTRY_WATCH,
+    &calls::TABLES_SYNC,
     &calls::SETTINGS_LIST_SETTINGS,
     &calls::TABLES_READ_ROWS,
 ];

@@ -1,4 +1,4 @@
-//! The gRPC `Watch` call, served from bytes that all watchers of a service share. Events and snapshot parts are encoded
+//! The streams of the gRPC calls `Watch` and `Sync`, served from bytes that all watchers of a service share. Events and snapshot parts are encoded
 //! once, on first use, and the common header fields once per node. Each watcher only concatenates them.
 //!
 //! # Why not the generated service
@@ -7,6 +7,8 @@
 
 use std::{
     collections::VecDeque,
+    marker::PhantomData,
+    net::IpAddr,
     pin::Pin,
     sync::{Arc, Mutex, PoisonError},
     task::{Context, Poll, ready},
@@ -33,7 +35,7 @@ use prost::{
 use proto::registry::v1 as pb;
 use registry_core::{
     consensus,
-    registry::{Batch, Error, Header, Shared, Snapshot, Source, Update, Watcher},
+    registry::{Batch, Error, Header, Registry, Shared, Snapshot, Source, Update, Watcher},
 };
 use tokio::{
     sync::OwnedSemaphorePermit,
@@ -59,7 +61,12 @@ const REQUEST_BYTES: usize = 256;
 
 /// Serves one call of `registry.v1.Registry/Watch`.
 pub async fn serve(State(api): State<Api>, request: Request) -> Response {
-    match open(api, request).await {
+    respond(open_watch(api, request).await)
+}
+
+/// Builds the response to a call that has opened its stream, or has failed to.
+pub fn respond(opened: Result<WatchBody, Status>) -> Response {
+    match opened {
         Ok(answer) => {
             let mut response = Response::new(Body::new(answer));
             let kind = HeaderValue::from_static("application/grpc");
@@ -70,7 +77,20 @@ pub async fn serve(State(api): State<Api>, request: Request) -> Response {
     }
 }
 
-async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
+/// A call whose first message has arrived.
+pub struct Opened<T> {
+    pub registry: Registry,
+    pub peer: Option<IpAddr>,
+    /// Cancelled when the connection must close.
+    pub stop: CancellationToken,
+    inbound: Streaming<T>,
+}
+
+/// Reads the first message of a call.
+pub async fn open<T: Message + Default + 'static>(
+    api: &Api,
+    request: Request,
+) -> Result<(Opened<T>, T), Status> {
     let (parts, body) = request.into_parts();
     let encoding = match parts.headers.get("grpc-encoding").filter(|encoding| *encoding != "identity") {
         None => None,
@@ -82,30 +102,37 @@ async fn open(api: Api, request: Request) -> Result<WatchBody, Status> {
     };
     let registry = auth::registry(&parts.extensions)?;
     let connection = Connection::of(&parts.extensions).cloned();
-    let audience = super::audience::of(&parts.headers);
-    let history = history_of(&parts.headers).map(str::to_owned);
     drop(parts); // otherwise it would live as long as the watch
-    let mut inbound = Streaming::new_request(Requests, body, encoding, Some(api.limits.message_bytes_max));
-    let open = timeout(OPEN_TIMEOUT, inbound.message()).await;
-    let open = match open.map_err(|_| api.status(convert::invalid("open", "was not received in time")))?? {
-        Some(pb::WatchRequest { kind: Some(pb::watch_request::Kind::Open(open)) }) => open,
-        _ => return Err(api.status(convert::invalid("open", "must be the first message"))),
-    };
-    let service = convert::service_filter(open.service).map_err(|error| api.status(error))?;
+    let limit = Some(api.limits.message_bytes_max);
+    let mut inbound = Streaming::new_request(Requests(PhantomData), body, encoding, limit);
+    let first = timeout(OPEN_TIMEOUT, inbound.message()).await;
+    let first = first.map_err(|_| api.status(convert::invalid("open", "was not received in time")))??;
+    let first = first.ok_or_else(|| not_first(api))?;
     let peer = connection.as_ref().map(|connection| connection.peer.ip());
+    let stop = connection.map(|connection| connection.stop).unwrap_or_default();
+    Ok((Opened { registry, peer, stop, inbound }, first))
+}
+
+fn not_first(api: &Api) -> Status {
+    api.status(convert::invalid("open", "must be the first message"))
+}
+
+async fn open_watch(api: Api, request: Request) -> Result<WatchBody, Status> {
+    let audience = super::audience::of(request.headers());
+    let history = history_of(request.headers()).map(str::to_owned);
+    let (Opened { registry, peer, stop, inbound }, first) = open::<pb::WatchRequest>(&api, request).await?;
+    let Some(pb::watch_request::Kind::Open(open)) = first.kind else { return Err(not_first(&api)) };
+    let service = convert::service_filter(open.service).map_err(|error| api.status(error))?;
     let after = Some(open.after_revision).filter(|revision| *revision > 0);
     let source = Source { cluster_id: &open.cluster_id, history: history.as_deref().map(position) };
     let watcher = registry.watch(service, source, after, open.min_revision, peer).await;
     let watcher = watcher.map_err(|error| api.status(error))?.for_audience(audience);
-    let stop = connection.map(|connection| connection.stop).unwrap_or_default();
-    let messages = Messages {
-        updates: updates(api, watcher, stop).boxed(),
-        inbound: Some(inbound),
-        reset: None,
-        ready: VecDeque::new(),
-        ended: false,
-    };
-    Ok(WatchBody(slow_consumer::track_reads(messages).boxed()))
+    Ok(WatchBody::new(updates(api, watcher, stop).boxed(), Some(inbound)))
+}
+
+/// Returns the error that ends the streams of a node that stops.
+pub fn shutting_down() -> Error {
+    Error::Consensus(consensus::Error::NotReady { why: "shutdown is in progress".into() })
 }
 
 /// Returns the header with which a watch sends its history position. A value that is not text fails as a position.
@@ -132,18 +159,24 @@ fn updates(
                 Some((Ok((envelope, update)), Some((api, watcher, stop))))
             }
             Some(Err(error)) => Some((Err(api.status(error)), None)),
-            None => Some((
-                Err(api.status(Error::Consensus(consensus::Error::NotReady {
-                    why: "shutdown is in progress".into(),
-                }))),
-                None,
-            )),
+            None => Some((Err(api.status(shutting_down())), None)),
         }
     })
 }
 
 /// The response body: the encoded messages, then the final status as trailers.
-struct WatchBody(BoxStream<'static, Result<Bytes, Status>>);
+pub struct WatchBody(BoxStream<'static, Result<Bytes, Status>>);
+
+impl WatchBody {
+    /// Sends `updates`, and discards the `inbound` messages.
+    pub fn new(
+        updates: BoxStream<'static, Result<(Envelope, Update), Status>>,
+        inbound: Option<Streaming<pb::WatchRequest>>,
+    ) -> WatchBody {
+        let messages = Messages { updates, inbound, reset: None, ready: VecDeque::new(), ended: false };
+        WatchBody(slow_consumer::track_reads(messages).boxed())
+    }
+}
 
 impl HttpBody for WatchBody {
     type Data = Bytes;
@@ -286,15 +319,15 @@ fn encode_events(batch: &Batch) -> Bytes {
 /// `kind`. `body` is the length of that field, and `capacity` bytes are reserved for it.
 fn begin(envelope: &Envelope, revision: u64, kind: u32, body: usize, capacity: usize) -> BytesMut {
     const PREFIX: usize = 5;
-    let Envelope { head, history } = envelope;
+    let Envelope { head, fields } = envelope;
     let head_bytes = head.bytes(revision);
-    let bytes = field_bytes(head_bytes) + head_bytes + history.len() + field_bytes(body) + body;
+    let bytes = field_bytes(head_bytes) + head_bytes + fields.len() + field_bytes(body) + body;
     let mut message = BytesMut::with_capacity(PREFIX + bytes - body + capacity);
     message.put_u8(0);
     message.put_u32(u32::try_from(bytes).expect("updates are split into messages far below 4 GiB"));
     field(1, head_bytes, &mut message);
     head.write(revision, &mut message);
-    message.put_slice(history);
+    message.put_slice(fields);
     field(kind, body, &mut message);
     message
 }
@@ -310,22 +343,22 @@ fn field_bytes(bytes: usize) -> usize {
 }
 
 /// What a message has besides its update.
-struct Envelope {
-    head: Arc<Head>,
-    /// The encoded `WatchHistory`, or nothing if the client knows no positions.
-    history: Vec<u8>,
+pub struct Envelope {
+    pub head: Arc<Head>,
+    /// The message's other fields, encoded.
+    pub fields: Vec<u8>,
 }
 
 impl Envelope {
     fn new(head: Arc<Head>, history: Option<(String, bool)>) -> Envelope {
         let mut fields = pb::WatchHistory::default();
         (fields.history, fields.history_lost) = history.unwrap_or_default();
-        Envelope { head, history: fields.encode_to_vec() }
+        Envelope { head, fields: fields.encode_to_vec() }
     }
 }
 
 /// The header fields that all watch messages share for a short time.
-struct Head {
+pub struct Head {
     made_at: Instant,
     /// The encoded fields, except the revision and the numbers below.
     texts: Bytes,
@@ -363,7 +396,7 @@ impl Head {
 pub struct Heads(Mutex<Option<Arc<Head>>>);
 
 impl Heads {
-    fn now(&self, api: &Api) -> Arc<Head> {
+    pub fn now(&self, api: &Api) -> Arc<Head> {
         let mut newest = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         match &*newest {
             Some(head) if head.made_at.elapsed() < HEAD_AGE => head.clone(),
@@ -372,17 +405,16 @@ impl Heads {
     }
 }
 
-/// Decodes watch requests.
-#[derive(Clone, Copy)]
-struct Requests;
+/// Decodes the client's messages.
+struct Requests<T>(PhantomData<T>);
 
-impl Decoder for Requests {
-    type Item = pb::WatchRequest;
+impl<T: Message + Default> Decoder for Requests<T> {
+    type Item = T;
     type Error = Status;
 
-    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<pb::WatchRequest>, Status> {
+    fn decode(&mut self, from: &mut DecodeBuf<'_>) -> Result<Option<T>, Status> {
         let garbled = |error| Status::invalid_argument(format!("failed to decode a watch request: {error}"));
-        pb::WatchRequest::decode(from).map(Some).map_err(garbled)
+        T::decode(from).map(Some).map_err(garbled)
     }
 
     fn buffer_settings(&self) -> BufferSettings {

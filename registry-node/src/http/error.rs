@@ -47,7 +47,7 @@ pub fn wire(error: &Error) -> Wire {
         Error::StaleSequence => (Code::FailedPrecondition, StatusCode::CONFLICT, "stale sequence number"),
         Error::LostBalancers { .. } => (Code::FailedPrecondition, StatusCode::CONFLICT, "balancers are lost"),
         Error::Compacted { .. } => (Code::OutOfRange, StatusCode::GONE, "revision compacted"),
-        Error::Consensus(consensus::Error::Refused { .. }) => {
+        Error::Consensus(consensus::Error::Refused { .. }) | Error::RoutesRefused { .. } => {
             (Code::FailedPrecondition, StatusCode::CONFLICT, "refused in the current state")
         }
         Error::Invalid { .. } => (Code::InvalidArgument, StatusCode::BAD_REQUEST, "invalid request"),
@@ -75,6 +75,7 @@ pub fn status(error: &Error, leader: Option<&Member>) -> tonic::Status {
         ("retryable".to_owned(), error.is_retryable().to_string()),
         ("had_no_effect".to_owned(), error.had_no_effect().to_string()),
     ]);
+    metadata.extend(error.cause().map(|cause| ("cause".to_owned(), cause.to_owned())));
     if let Some(leader) = leader {
         metadata.insert("leader_grpc".to_owned(), leader.grpc.clone());
         metadata.insert("leader_rest".to_owned(), leader.rest.clone());

@@ -29,6 +29,8 @@ pub struct Problem {
     detail: String,
     /// The stable error code, equal to the reason in gRPC's `ErrorInfo`.
     code: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<&'static str>,
     retryable: bool,
     had_no_effect: bool,
     /// The leader's addresses, where the call is served without forwarding.
@@ -47,6 +49,7 @@ impl Problem {
     pub fn of(error: &Error, leader: Option<&Member>) -> Problem {
         let wire = error::wire(error);
         Problem {
+            cause: error.cause(),
             retryable: error.is_retryable(),
             had_no_effect: error.had_no_effect(),
             leader: leader
@@ -111,6 +114,7 @@ impl Problem {
             kind: format!("urn:registry:error:{}", code.to_lowercase().replace('_', "-")),
             title,
             status: status.as_u16(),
+            cause: None,
             detail,
             code,
             retryable: false,

@@ -22,7 +22,6 @@ async fn pause_is_confirmed_only_by_idle_balancers_that_understand_it() {
     let position = client.read_table(Table::Pauses, "").await.expect("a read").position;
     let busy = Problem { kind: ProblemKind::Pending, reason: "1 request in flight".to_owned() };
     balancer.report(|report| {
-        report.support("pauses");
         report.follow_table(Table::Pauses);
         report.set_table_position(&position);
         report.set_problem(Table::Pauses, "web", Some(busy));
@@ -32,10 +31,6 @@ async fn pause_is_confirmed_only_by_idle_balancers_that_understand_it() {
     assert_eq!(wait().await.code, 4);
     balancer.report(|report| report.set_problem(Table::Pauses, "web", None));
     until("the pause is confirmed", async || wait().await.out.contains("confirmed by 1 balancer")).await;
-
-    let _old = client.participate("old", None);
-    until("the old balancer fails it", async || wait().await.err.contains("may still send requests")).await;
-    assert_ne!(wait().await.code, 0);
 
     run("service stop web --message soon --allow 10.0.0.0/8").await.expect(0, "");
     let shown = run("-o json service get web").await.json();

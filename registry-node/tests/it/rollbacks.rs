@@ -145,14 +145,15 @@ async fn participant_reveals_a_rollback_and_fencing_numbers_jump() {
     let old = snapshot(node);
     // It joins after the copy was taken, so the restored roster lacks it.
     let participant = client.participate("edge", None);
-    let mut watch = participant.watch();
+    let mut feed = participant.feed(false);
     write(node, &["a"]).await;
     let held = lock.acquire().await.expect("a lock");
-    let mut view = View::default();
-    while view.instances().is_empty() {
-        view.apply(&timeout(TEST_TIMEOUT, watch.next()).await.expect("an update"));
+    let revision = client.list(None).await.expect("a list").revision;
+    let mut step = timeout(TEST_TIMEOUT, feed.next()).await.expect("a step");
+    while step.position.revision < revision {
+        step = timeout(TEST_TIMEOUT, feed.next()).await.expect("a step");
     }
-    participant.report(|report| report.set_revision(view.revision()));
+    participant.report(|report| report.set_position(&step.position));
 
     node.kill();
     restore(node, &old);
@@ -197,7 +198,7 @@ async fn instance_keeps_its_service_internal_if_the_setting_was_lost() {
         .insert("flux.internal-history".into(), settings["history"].as_str().expect("a position").into());
     let _registration = client.register(instance).await.expect("a registration");
     let (participant, mut view) = (client.participate("edge", None), View::default());
-    view.apply(&timeout(TEST_TIMEOUT, participant.watch().next()).await.expect("a reset"));
+    view.apply(&timeout(TEST_TIMEOUT, participant.feed(false).next()).await.expect("a step").instances[0]);
     let sent = view.instances().values().find(|it| it.service == "pay").expect("the instance");
     assert_eq!(sent.metadata["flux.internal"], mark.replace(":2", "/lost:0"));
 }

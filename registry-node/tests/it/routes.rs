@@ -136,18 +136,16 @@ async fn wait_and_listing_follow_the_balancers_reports() {
     let cluster = Cluster::start(1, &[]).await;
     let node = &cluster.nodes[0].rest;
     let client = Client::connect([node]).expect("a client");
-    let [on, off] = ["on", "off"].map(|name| client.participate(name, None));
-    let support = |report: &mut flux::Report| {
-        report.support("routes");
-        report.support("certificates");
-    };
-    off.report(support);
+    let [on, _off] = ["on", "off"].map(|name| client.participate(name, None));
     on.report(|report| {
-        support(report);
         report.follow_table(Table::Routes);
         report.set_listeners([("http", 80), ("https", 8443)]);
-        let rejected = Problem { kind: ProblemKind::Notice, reason: "unknown option".to_owned() };
-        report.set_problem(Table::Routes, "web\t\tfabio\turlprefix-/ x=1", Some(rejected));
+        report.add_notice(flux_records::Notice::Route {
+            service: "web".to_owned(),
+            source: "fabio".to_owned(),
+            name: "urlprefix-/ x=1".to_owned(),
+            rejection: Some("unknown option".to_owned()),
+        });
     });
     let until_listed =
         async |text: &str| until(text, async || run(node, "routes web").await.out.contains(text)).await;

@@ -105,7 +105,7 @@ async fn running_clients_keep_their_connection_when_the_registry_becomes_slow() 
     let registry = Registry::start().await;
     let client = registry.client(Transport::Auto);
     let participant = client.participate("lb", None);
-    let mut watch = participant.watch();
+    let mut watch = participant.feed(false);
     let guard = client.lock("job").ttl(TTL + TTL / 2).acquire().await.expect("it is free");
     let registration =
         client.register(Instance::new("pay", "127.0.0.1", 1).ttl(TTL)).await.expect("registered");

@@ -63,7 +63,6 @@ async fn barrier_waits_for_reports_and_names_who_cannot_confirm() {
 
     let (balancer, _channel) = (client.participate("new", None), client.participate("sdk", Some("web")));
     balancer.report(|report| {
-        report.support("certificates");
         report.follow_table(TABLE);
     });
     until_shown("waiting for new (serves revision 0 of the certificates, not yet 1)").await;
@@ -77,8 +76,4 @@ async fn barrier_waits_for_reports_and_names_who_cannot_confirm() {
     until_shown("failed at new (wrong key)").await;
     let reports = client.reports(Some(TABLE), "a.").await.expect("a list");
     assert_eq!((&*reports[0].problems[0].reason, reports[0].tables[0].revision), ("wrong key", 1));
-
-    balancer.report(|report| report.set_problem(TABLE, "a.com", None));
-    let _old = client.participate("old", None);
-    until_shown("failed at old (does not support certificates: upgrade it)").await;
 }

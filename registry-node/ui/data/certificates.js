@@ -16,29 +16,40 @@ const OVERDUE_MS = 15 * 60 * 1000;
  * @property {string} [lastError]
  */
 
-/** @typedef {{ name: string, problems: Map<string, { kind: string, reason: string }> }} Balancer */
+/** @typedef {{ kind: string, host?: string, id?: string, reason?: string, expiresMs?: number }} Notice */
+/** @typedef {{ name: string, problems: Map<string, { kind: string, reason: string }>, notices: Map<string, Notice> }} Balancer */
 
 /** @returns {Promise<Certificate[]>} */
 export async function loadCertificates() {
   const [statuses, balancers] = await Promise.all([loadRows("certificates", "name/"), loadBalancers()]);
   const entries = [...statuses].map(([key, status]) => judge(key, status, balancers));
   const used = new Set(entries.filter(({ state }) => state !== "unused").map(({ name }) => name));
-  for (const [key, { reason }] of balancers.flatMap(({ problems }) => [...problems])) {
-    const name = key.replace(/^excluded\//, "");
-    if (!name.includes(".") || name.includes("/") || used.has(name)) continue;
-    used.add(name);
-    entries.push({ key, name, state: name === key ? "missing" : "excluded", lastError: reason === `ordering ${name}` ? undefined : reason });
+  /** @type {Certificate[]} */
+  const missing = balancers.flatMap(({ problems, notices }) => [...problems]
+    .filter(([name]) => name.includes("."))
+    .map(([name, { reason }]) => ({ key: name, name, state: "missing", lastError: notices.has(`ordering ${name}`) ? undefined : reason })));
+  /** @type {Certificate[]} */
+  const excluded = balancers.flatMap(({ notices }) => [...notices.values()]
+    .filter(({ kind }) => kind === "excludedHost")
+    .map(({ host = "", reason }) => ({ key: `excluded/${host}`, name: host, state: "excluded", lastError: reason })));
+  for (const entry of [...missing, ...excluded]) {
+    if (!used.has(entry.name)) entries.push(entry);
+    used.add(entry.name);
   }
   return entries.filter(({ name, state }) => state !== "unused" || !used.has(name));
 }
 
 /** @returns {Promise<Balancer[]>} The running balancers that have `acme`. */
 async function loadBalancers() {
-  /** @type {{ reports?: { participant: any, tables?: any[], problems?: any[] }[] }} */
-  const { reports = [] } = await call("reports?table=certificates");
+  /** @type {{ reports?: { participant: any, tables?: any[], problems?: any[], notices?: string[] }[] }} */
+  const { reports = [] } = await call("reports?table=certificates&topic=certificates");
   return reports
     .filter(({ participant, tables = [] }) => participant.state !== "LOST" && tables.some(({ table }) => table === "certificates"))
-    .map(({ participant, problems = [] }) => ({ name: participant.name, problems: new Map(problems.map((problem) => [problem.key, problem])) }));
+    .map(({ participant, problems = [], notices = [] }) => ({
+      name: participant.name,
+      problems: new Map(problems.map((problem) => [problem.key, problem])),
+      notices: new Map(notices.map((json) => JSON.parse(json)).map((notice) => [`${notice.kind} ${notice.host ?? notice.id}`, notice])),
+    }));
 }
 
 /**
@@ -49,13 +60,18 @@ async function loadBalancers() {
  */
 function judge(key, status, balancers) {
   const [now, name] = [Date.now(), key.split("/")[1]];
-  const files = balancers.flatMap(({ problems }) => problems.get(`file/${name}`)?.reason ?? []).map(Number);
+  const files = balancers.flatMap(({ notices }) => notices.get(`expiringFile ${name}`)?.expiresMs ?? []);
   const issuedMs = status.certificate?.expires_ms;
   const expiresMs = files.length > 0 ? Math.max(issuedMs ?? 0, Math.min(...files)) : issuedMs;
-  if (balancers.length > 0 && balancers.every(({ problems }) => problems.has(key))) return { key, name, state: "unused", expiresMs };
-  const reporter = balancers.find(({ problems }) => (problems.get(name)?.kind ?? "PENDING") !== "PENDING");
+  const unused = `unusedCertificate ${key.slice("name/".length)}`;
+  if (balancers.length > 0 && balancers.every(({ notices }) => notices.has(unused))) return { key, name, state: "unused", expiresMs };
+  const [reported] = balancers.flatMap(({ name: balancer, problems, notices }) => {
+    const problem = problems.get(name);
+    const failure = notices.get(`blockedRenewal ${name}`) ?? (problem?.kind === "FAILED" ? problem : undefined);
+    return failure ? [`${balancer}: ${failure.reason}`] : [];
+  });
   const overdue = !status.holder && status.next_attempt_ms + OVERDUE_MS < now;
-  const lastError = (reporter && `${reporter.name}: ${reporter.problems.get(name)?.reason}`) ?? status.last_error
+  const lastError = reported ?? status.last_error
     ?? (overdue ? "no balancer has made the attempt; either none runs, or many names wait for the authority's order limit" : undefined);
   const busy = status.holder || status.forced;
   const held = lastError ? "failing" : "valid";

@@ -6,7 +6,6 @@ import { compareNames } from "../format.js";
 import { call } from "./api.js";
 import { session } from "./session.js";
 
-const KEY_PREFIX = "float/";
 const INTERVAL_MS = 3000;
 /** During a takeover, an address has no holder or two for about 4 s. */
 const TAKEOVER_MS_MAX = 6000;
@@ -41,14 +40,13 @@ export const pollFloatingAddresses = () => session.polls.get("floating addresses
  * @returns {Promise<FloatingAddress[]>}
  */
 async function load(previous = []) {
-  /** @type {{ participant: Participant, problems?: { key: string, reason?: string }[] }[]} */
-  const reports = (await call(`reports?${new URLSearchParams({ table: "claims", prefix: KEY_PREFIX })}`)).reports ?? [];
+  /** @type {{ participant: Participant, notices?: string[] }[]} */
+  const reports = (await call("reports?topic=floatingAddresses")).reports ?? [];
   /** @type {Map<string, Candidate[]>} */
   const byAddress = new Map();
-  for (const { participant, problems = [] } of reports) {
-    for (const { key, reason = "" } of problems) {
-      const [address, candidate] = [key.slice(KEY_PREFIX.length), decode(participant, reason)];
-      if (candidate) byAddress.set(address, [...(byAddress.get(address) ?? []), candidate]);
+  for (const { participant, notices = [] } of reports) {
+    for (const notice of notices.map((json) => JSON.parse(json))) {
+      byAddress.set(notice.address, [...(byAddress.get(notice.address) ?? []), candidate(participant, notice)]);
     }
   }
   const now = performance.now();
@@ -61,31 +59,19 @@ async function load(previous = []) {
 }
 
 /**
- * Reads a notice, whose text is `HELD CAN_TAKE` and may go on with a JSON object.
  * @param {Participant} participant
- * @param {string} text
- * @returns {Candidate | undefined}
+ * @param {{ isHeld: boolean, canTake: boolean, guard: { obstacle: string | null } | null }} notice
+ * @returns {Candidate}
  */
-function decode({ id, name, state }, text) {
-  const [, held, canTake, details] = /^(true|false) (true|false)(?: (.*))?$/s.exec(text) ?? [];
-  if (!held) return undefined;
+function candidate({ id, name, state }, { isHeld, canTake, guard }) {
   const isConnected = state === "CONNECTED";
-  // A balancer that sends no details knows only whether keepalived runs.
-  const obstacle = details ? obstacleIn(details) : canTake === "true" ? undefined : "stopped";
+  // A host without a guard knows only whether keepalived runs.
+  const obstacle = guard ? (guard.obstacle ?? undefined) : canTake ? undefined : "stopped";
   return {
     name: name || id,
     isConnected,
-    holds: isConnected && held === "true" && obstacle !== "takeoverFailed",
-    canTake: isConnected && canTake === "true",
+    holds: isConnected && isHeld && obstacle !== "takeoverFailed",
+    canTake: isConnected && canTake,
     obstacle,
   };
-}
-
-/** @param {string} json */
-function obstacleIn(json) {
-  try {
-    return JSON.parse(json).obstacle ?? undefined;
-  } catch {
-    return undefined;
-  }
 }

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use flux_records::released_texts::NotReady;
+use flux_records::Cause;
 
 use super::policy::Policy;
 use super::{EndpointState, Verdict};
@@ -49,7 +49,7 @@ impl EndpointState {
             ProbeResult::Healthy => return self.probe_passed(policy, now),
             ProbeResult::Unhealthy(why) => {
                 self.probe_failed(&why, policy, now);
-                format!("health check failed: {why}")
+                (Cause::FailedCheck, format!("health check failed: {why}"))
             }
             ProbeResult::BadStatus { path, status } => {
                 self.probe_failed(&format!("{path} returned {status}"), policy, now);
@@ -57,7 +57,7 @@ impl EndpointState {
                     if self.record.health_path.is_empty() { "backendHealthPath" } else { "--health-path" };
                 // A query may hold a secret.
                 let path = path.split('?').next().unwrap_or_default();
-                NotReady::BadStatus { status, path, setting }.to_string()
+                (Cause::BadStatus, format!("health check got {status} for {path}, set by {setting}"))
             }
             ProbeResult::Refused => {
                 self.refused_at = Some(now);
@@ -65,7 +65,7 @@ impl EndpointState {
                 if self.verdict != Verdict::Down {
                     self.set_verdict(Verdict::Down, "probe: connection refused".into(), now);
                 }
-                "health check failed: connection refused".into()
+                (Cause::FailedCheck, "health check failed: connection refused".into())
             }
         };
         self.probe_failure = Some(failure);

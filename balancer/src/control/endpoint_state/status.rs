@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use flux_records::released_texts::UNCHECKED_REASON;
+use flux_records::Cause;
 
 use super::{EndpointState, Superseded, Verdict};
 use crate::control::record::InstanceStatus;
@@ -59,15 +59,18 @@ impl EndpointState {
     }
 
     /// Returns why an instance that is up in the registry does not count as ready, or `None` if it does.
-    pub fn not_ready_reason(&self) -> Option<String> {
+    pub fn not_ready_reason(&self) -> Option<(Cause, String)> {
         if self.is_up() && self.is_verified {
             return None;
         }
         Some(match (self.health(), &self.probe_failure) {
-            ((HealthStatus::Unusable | HealthStatus::Superseded | HealthStatus::Ejected, why), _) => why,
+            ((HealthStatus::Ejected, why), _) => (Cause::Ejected, why),
+            ((HealthStatus::Unusable | HealthStatus::Superseded, why), _) => (Cause::FailedCheck, why),
             (_, Some(failure)) => failure.clone(),
-            ((HealthStatus::Up | HealthStatus::Unproven, _), None) => UNCHECKED_REASON.into(),
-            ((_, why), None) => format!("waiting for more health checks after {why}"),
+            ((HealthStatus::Up | HealthStatus::Unproven, _), None) => {
+                (Cause::Unchecked, "waiting for a health check".into())
+            }
+            ((_, why), None) => (Cause::FailedCheck, format!("waiting for more health checks after {why}")),
         })
     }
 

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use flux_client::tables::{Problem, notice_as_problem};
+use flux_client::tables::{self, Problem};
 use flux_records::Notice;
 use flux_routes::tags::Format;
 
 use crate::control::internal::InternalServices;
+use crate::control::pending_report::PendingReport;
 use crate::control::route_history::RouteHistory;
 use crate::route::{Action, RouteChanges, Routes, Source};
 use crate::table::Table;
@@ -24,8 +25,8 @@ pub struct Merged {
 /// What the registry has still to be told.
 #[derive(Default)]
 pub struct Notes {
-    /// Changes to the reported routes, in order. `None` removes one.
-    pub problems: Vec<(String, Option<Problem>)>,
+    /// Changes to the reported routes.
+    pub report: PendingReport,
     /// The services whose rejected routes may have changed.
     pub rejecting: BTreeSet<Arc<str>>,
 }
@@ -33,13 +34,17 @@ pub struct Notes {
 impl Notes {
     /// Lists a route that only this balancer knows. `rejection` says why it is not served.
     pub fn list(&mut self, route: &ListedRoute, rejection: Option<&str>) {
-        let (key, problem) = notice_as_problem(&route.notice(rejection));
-        self.problems.push((key, Some(problem)));
+        self.report.set_notice(route.notice(rejection), true);
     }
 
     /// Undoes [`Notes::list`].
     pub fn unlist(&mut self, route: &ListedRoute) {
-        self.problems.push((route.notice(None).encode().key, None));
+        self.report.set_notice(route.notice(None), false);
+    }
+
+    /// Sets or ends the problem of the stored route `key`.
+    pub fn set_problem(&mut self, key: &str, problem: Option<Problem>) {
+        self.report.set_problem(tables::Table::Routes, key, problem);
     }
 }
 
@@ -60,8 +65,13 @@ impl ListedRoute {
         }
     }
 
-    fn notice<'a>(&'a self, rejection: Option<&'a str>) -> Notice<'a> {
-        Notice::Route { service: &self.service, source: self.source, name: &self.name, rejection }
+    fn notice(&self, rejection: Option<&str>) -> Notice {
+        Notice::Route {
+            service: self.service.clone(),
+            source: self.source.to_owned(),
+            name: self.name.clone(),
+            rejection: rejection.map(str::to_owned),
+        }
     }
 }
 

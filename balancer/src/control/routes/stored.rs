@@ -87,9 +87,13 @@ impl Stored {
         let Some((key, row)) = self.rows.remove_entry(key) else { return };
         self.json.remove_mut(&key);
         self.uninstall(&row, merged);
-        merged.notes.problems.push((key.to_string(), None));
-        if self.rejections.remove(&key).is_some() {
-            merged.notes.rejecting.insert(row.service);
+        self.end_problem(&key, &row, merged);
+    }
+
+    fn end_problem(&mut self, key: &str, row: &Row, merged: &mut Merged) {
+        merged.notes.set_problem(key, None);
+        if self.rejections.remove(key).is_some() {
+            merged.notes.rejecting.insert(row.service.clone());
         }
     }
 
@@ -110,7 +114,7 @@ impl Stored {
 
     fn install(&mut self, key: &Arc<str>, row: &mut Row, replaced: Option<&Route>, merged: &mut Merged) {
         if !merged.routes.sources().is_some_and(|sources| sources.stored) {
-            return;
+            return self.end_problem(key, row, merged);
         }
         let hosts = row.spec.iter().flat_map(|spec| &spec.rules.hosts);
         let (taken, free): (Vec<&Host>, Vec<&Host>) =
@@ -153,7 +157,7 @@ impl Stored {
             merged.notes.rejecting.insert(row.service.clone());
         }
         let problem = reason.map(|reason| Problem { kind: ProblemKind::Failed, reason });
-        merged.notes.problems.push((key.to_string(), problem));
+        merged.notes.set_problem(key, problem);
     }
 
     fn uninstall(&mut self, row: &Row, merged: &mut Merged) {

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-use flux_records::released_texts::NotReady;
 use flux_routes::Host;
 use flux_routes::tags::{Declaration, Match};
 use tracing::warn;
@@ -115,8 +114,7 @@ impl Tagged {
             }));
             for (source, tag, Refusal { reason, is_harmless }) in refusals {
                 if !is_harmless {
-                    let describe =
-                        || NotReady::TagRejected { detail: &format!("{reason} ({tag})") }.to_string();
+                    let describe = || format!("a route in its tags is rejected: {reason} ({tag})");
                     new.rejections.entry(record.id.clone()).or_insert_with(describe);
                 }
                 new.listed.insert(ListedRoute::new(name, source, tag), Some(reason));

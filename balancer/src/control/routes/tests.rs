@@ -5,7 +5,10 @@ use flux_routes::Host;
 use flux_routes::tags::Format;
 use proptest::prelude::*;
 
-use super::super::tests::control;
+use super::super::{
+    store::Store,
+    tests::{apply, control},
+};
 use super::*;
 use crate::picker::Strategy::RoundRobin;
 use crate::route::rules::Rules;
@@ -44,7 +47,7 @@ fn rows(
     let position = Position { table: Table::Routes, cluster_id: "c".into(), revision };
     let rows =
         rows.into_iter().map(|(key, json)| (key, json.map(|json| Row { value: json.into(), mod_rev: 1 })));
-    control.apply_routes(TableUpdate { position, reset, rows: rows.collect() }, Instant::now());
+    control.apply_routes(TableUpdate { position, reset, rows: rows.collect() }, false, Instant::now());
 }
 
 fn row(service: &str, host: &str, more: &str) -> (String, Option<String>) {
@@ -53,7 +56,7 @@ fn row(service: &str, host: &str, more: &str) -> (String, Option<String>) {
 
 fn instances(control: &mut Control, all: impl IntoIterator<Item = flux_client::Instance>) {
     let instances = all.into_iter().map(Arc::new).collect();
-    control.apply_update(flux_client::Update::Reset { revision: 1, instances }, Instant::now());
+    apply(control, flux_client::Update::Reset { revision: 1, instances });
 }
 
 /// Publishes the changes. Returns the owners, the problems and the endpoints of the routes for `host`.
@@ -107,31 +110,12 @@ async fn changing_a_route_leaves_other_pools_and_series_alone() {
 }
 
 #[tokio::test]
-async fn first_catalog_waits_for_the_stored_routes_unless_a_saved_one_serves() {
-    let mut control = start(&[], None);
-    instances(&mut control, []);
-    assert!(!control.discovery.is_known());
-    rows(&mut control, 0, true, []);
-    control.step();
-    assert!(control.discovery.is_known());
-
-    let mut control = start(&[], None);
-    instances(&mut control, []);
-    control.announce_catalog(Instant::now() + STORED_ROUTES_WAIT);
-    assert!(!control.discovery.is_known());
-    control.discovery.restored.set((Instant::now(), Duration::ZERO)).unwrap();
-    control.announce_catalog(Instant::now() + STORED_ROUTES_WAIT);
-    assert!(control.discovery.received.initialized());
-}
-
-#[tokio::test]
 async fn file_that_turns_on_stored_routes_takes_effect_with_them() {
     let mut control = control(None);
     instances(&mut control, []);
-    control.set_routes(file(&[]), Instant::now());
-    assert_eq!(served(&mut control, "a"), ["file"]);
     rows(&mut control, 1, true, [row("web", "a", "")]);
-    control.check_route_timers(Instant::now());
+    assert_eq!(served(&mut control, "a"), ["file"]);
+    control.set_routes(file(&[]), Instant::now());
     assert_eq!(served(&mut control, "a"), ["registry web []"]);
 }
 
@@ -140,9 +124,9 @@ async fn routes_are_held_for_a_while_if_the_registry_loses_its_data() {
     let mut control = start(&[], None);
     rows(&mut control, 1, true, [row("web", "a", "")]);
     rows(&mut control, 0, true, []);
-    control.check_route_timers(Instant::now());
+    control.end_route_hold(Instant::now());
     assert_eq!(served(&mut control, "a"), ["registry web []"]);
-    control.check_route_timers(Instant::now() + control.sources.hold);
+    control.end_route_hold(Instant::now() + control.sources.hold);
     assert!(served(&mut control, "a").is_empty());
 }
 
@@ -151,12 +135,12 @@ async fn latest_routes_are_saved_at_shutdown() {
     let dir = tempfile::tempdir().unwrap();
     let store = Store::open(dir.path(), "lb");
     let mut control = start(&[], Some(store.clone()));
-    for (revision, host) in [(1, "a"), (2, "b")] {
-        rows(&mut control, revision, false, [row("web", host, "")]);
-        tokio::task::yield_now().await;
-    }
-    control.sources.finish().await;
-    assert_eq!(Vec::from_iter(store.load_routes().unwrap().into_keys()), ["web\ta", "web\tb"]);
+    instances(&mut control, []);
+    rows(&mut control, 2, false, [row("web", "a", ""), row("web", "b", "")]);
+    let stop = tokio_util::sync::CancellationToken::new();
+    stop.cancel();
+    control.run(stop).await;
+    assert_eq!(served(&mut start(&[], Some(store)), "b"), ["registry web []"]);
 }
 
 const HOSTS: [&str; 4] = ["a.x", "b.x", "*.x", "c"];

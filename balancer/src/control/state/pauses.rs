@@ -32,11 +32,6 @@ impl State {
         self.pools.pauses().contains_key(service)
     }
 
-    /// Iterates over the services that have a version on standby.
-    pub fn services_with_standby(&self) -> impl Iterator<Item = &String> {
-        self.deploys().iter().filter(|(_, deploy)| deploy.is_standby).map(|(service, _)| service)
-    }
-
     /// Whether an endpoint of `service` has passed its last check, is in service, and is not on standby.
     pub fn has_healthy_endpoint(&self, service: &str) -> bool {
         let standby =

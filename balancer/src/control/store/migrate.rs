@@ -9,6 +9,7 @@ use std::sync::Arc;
 use flux_records::Pause;
 use flux_records::drain::HostDrain;
 
+use super::RouteRows;
 use crate::control::record::Record;
 use crate::pool::Protocol;
 
@@ -33,4 +34,23 @@ pub(super) fn clear_default_protocols(records: &mut [Arc<Record>]) {
 /// Release 0.1.5 saves a gap as if it were the pause of another service.
 pub(super) fn drop_gaps(pauses: &mut BTreeMap<String, String>) {
     pauses.retain(|key, _| HostDrain::host_of(key).is_some() || !key.ends_with(Pause::GAP_SUFFIX));
+}
+
+/// Releases up to 0.1.6 save the stored routes in a file of their own. It is read until the cache has the `routes`.
+pub(super) fn take_over_routes(routes: &mut Option<RouteRows>, path: &Path) {
+    #[derive(serde::Deserialize)]
+    struct RoutesFile {
+        routes: RouteRows,
+    }
+
+    if routes.is_some() {
+        // It usually does not exist.
+        let _ = std::fs::remove_file(path);
+        return;
+    }
+    match std::fs::read(path).and_then(|bytes| Ok(serde_json::from_slice::<RoutesFile>(&bytes)?)) {
+        Ok(file) => *routes = Some(file.routes),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+        Err(error) => tracing::warn!(%error, "cannot read the saved routes; starting without them"),
+    }
 }

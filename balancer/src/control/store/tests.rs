@@ -171,7 +171,7 @@ fn new_and_existing_files_are_private() {
     let dir = tempfile::tempdir().unwrap();
     let old = File::create(state_file(dir.path(), "endpoints", "lb")).unwrap();
     old.set_permissions(Permissions::from_mode(0o644)).unwrap();
-    Store::open(dir.path(), "lb").save_routes(b"{}").unwrap();
+    Store::open(dir.path(), "lb");
     let files = std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().metadata().unwrap());
-    assert_eq!(Vec::from_iter(files.map(|file| file.permissions().mode() & 0o777)), [0o600; 3]);
+    assert_eq!(Vec::from_iter(files.map(|file| file.permissions().mode() & 0o777)), [0o600; 2]);
 }

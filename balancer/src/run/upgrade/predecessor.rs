@@ -92,7 +92,6 @@ async fn can_serve(admin: &Admin, needs_registry: bool) {
     } else if timeout(REGISTRY_TIMEOUT, admin.discovery.received()).await.is_err() {
         admin.discovery.known().await;
     }
-    admin.discovery.pauses().await;
     let is_probed = || !admin.table.load().entries().any(Entry::awaits_check);
     let probed = async {
         while !is_probed() {

@@ -74,9 +74,9 @@ async fn fill(client: &Client) -> Result<()> {
 
 /// Acknowledges every update at once, as a balancer without requests or health checks does.
 async fn acknowledge(participant: Participant) {
-    let mut watch = participant.watch();
+    let mut feed = participant.feed(false);
     loop {
-        let revision = watch.next().await.revision();
-        participant.report(|report| report.set_revision(revision));
+        let step = feed.next().await;
+        participant.report(|report| report.set_position(&step.position));
     }
 }

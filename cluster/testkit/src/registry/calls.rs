@@ -42,6 +42,7 @@ pub(super) fn routes(node: &Node) -> Router {
         (&calls::TABLES_READ_ROWS, unary(node, Node::read_rows)),
         (&calls::TABLES_WRITE_ROWS, unary(node, Node::write_rows)),
         (&calls::TABLES_WAIT_TABLE, unary(node, Node::wait_table)),
+        (&calls::TABLES_SYNC, feed(node)),
         (&calls::TABLES_REPORT, unary(node, Node::report)),
     ];
     let empty = EMPTY.map(|call| (call, unary(node, |node, ()| async move { node.empty() })));
@@ -63,6 +64,16 @@ where
         let service =
             tower::service_fn(move |call: tonic::Request<In>| handler(node.clone(), call.into_inner()));
         Grpc::new(ProstCodec::<Out, In>::default()).unary(service, request).await.map(axum::body::Body::new)
+    })
+}
+
+fn feed(node: &Node) -> MethodRouter {
+    let node = node.clone();
+    post(async move |request: Request| -> Response {
+        let service = tower::service_fn(move |call: tonic::Request<wire::SyncRequest>| {
+            node.clone().sync(call.into_inner())
+        });
+        Grpc::new(ProstCodec::default()).server_streaming(service, request).await.map(axum::body::Body::new)
     })
 }
 

@@ -12,7 +12,7 @@ use wire::registry_server::Registry;
 use super::node::{Answer, Node, gone, refused, unimplemented};
 
 /// The progress interval of an idle stream. The API requires at least one message per second.
-const PROGRESS_EVERY: Duration = Duration::from_millis(200);
+pub(super) const PROGRESS_EVERY: Duration = Duration::from_millis(200);
 
 #[tonic::async_trait]
 impl Registry for Node {

@@ -159,7 +159,7 @@ impl Node {
         self.message(cluster_id, after, service)
     }
 
-    fn message(&self, cluster_id: &str, after: Option<u64>, service: &str) -> wire::WatchResponse {
+    pub(super) fn message(&self, cluster_id: &str, after: Option<u64>, service: &str) -> wire::WatchResponse {
         let records = self.catalog.lock();
         let header = self.header_of(&records);
         let wanted = |i: &wire::Instance| service.is_empty() || i.service == service;

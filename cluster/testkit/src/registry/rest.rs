@@ -36,6 +36,7 @@ pub(super) fn routes(node: Node) -> Router {
         .route("/v1/members", get(members))
         .route("/v1/status", get(status))
         .route("/v1/watch", get(poll))
+        .route("/v1/sync", get(sync))
         .route("/v1/balancers/{id}", put(join).delete(leave))
         .route("/v1/balancers/{id}/acknowledge", post(acknowledge))
         .route("/v1/settings", get(settings))
@@ -153,6 +154,22 @@ async fn poll(State(node): State<Node>, params: Params) -> Response {
     let wait = text("wait").trim_end_matches('s').parse().map_or(Duration::ZERO, Duration::from_secs);
     let message = node.next_message(&text("cluster_id"), after, &text("service"), wait).await;
     Json(serde_json::json!({ "updates": [message] })).into_response()
+}
+
+async fn sync(State(node): State<Node>, params: Params) -> Response {
+    let text = |name: &str| params.get(name).cloned().unwrap_or_default();
+    let mut request = wire::SyncRequest {
+        service: text("service"),
+        cluster_id: text("cluster_id"),
+        after_revision: number(&params, "after_revision"),
+        min_revision: number(&params, "min_revision"),
+        cursor: text("cursor"),
+        ..Default::default()
+    };
+    match node.open_feed(&request) {
+        Ok(()) => Json(serde_json::json!({ "messages": node.next_step(&mut request).await })).into_response(),
+        Err(refused) => json::<()>(Err(refused)),
+    }
 }
 
 async fn join(State(node): State<Node>, Json(request): Json<wire::JoinRequest>) -> Response {

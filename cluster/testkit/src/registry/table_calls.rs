@@ -1,5 +1,6 @@
 //! The fake registry's calls for tables.
 
+use flux_records::Notice;
 use proto::registry::v1 as wire;
 use tonic::Status;
 use wire::table_problem::Kind;
@@ -15,9 +16,6 @@ fn tables(node: &Node) -> Result<&Tables, Status> {
 impl Node {
     pub(super) async fn read_rows(self, request: wire::ReadRowsRequest) -> Answer<wire::ReadRowsResponse> {
         let tables = tables(&self)?;
-        if tables.0.borrow().is_unavailable {
-            return Err(Status::unavailable("the cluster has no leader"));
-        }
         let cluster = format!("{}.", self.catalog.lock().cluster_id);
         let after: Option<usize> = request.cursor.strip_prefix(&cluster).and_then(|text| text.parse().ok());
         if let Some(after) = after {
@@ -95,6 +93,12 @@ impl Node {
                     }
                 };
             }
+            report.notices.retain(|_, _| is_update);
+            for ended in request.ended_notices.iter().filter_map(|json| Notice::decode(json)) {
+                report.notices.remove(&ended.key());
+            }
+            let notices = request.notices.iter().filter_map(|json| Notice::decode(json));
+            report.notices.extend(notices.map(|notice| (notice.key(), notice)));
             if let Some(batch) = request.traffic.as_ref().filter(|batch| batch.number > report.last_batch) {
                 report.add(batch);
             }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use flux_records::{Notice, NoticeKey};
 use proto::registry::v1 as wire;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -13,7 +14,6 @@ pub struct Tables(pub(super) watch::Sender<State>);
 
 #[derive(Default)]
 pub(super) struct State {
-    pub(super) is_unavailable: bool,
     /// Every change of each table. Their number is its revision.
     changes: BTreeMap<String, Vec<wire::TableRow>>,
     pub(super) report: TablesReport,
@@ -28,6 +28,8 @@ pub struct TablesReport {
     pub revisions: BTreeMap<String, u64>,
     /// `KIND: reason` by table and key.
     pub problems: BTreeMap<(String, String), String>,
+    /// Its notices.
+    pub notices: BTreeMap<NoticeKey, Notice>,
     /// The sums of its attempts and failures, by version and kind, such as `v1 safe`.
     pub attempts: BTreeMap<String, (u64, u64)>,
     /// The sums of its observations that are not 0, such as `v2 safe refused` and `v2 lost`.
@@ -75,11 +77,6 @@ impl TablesReport {
 }
 
 impl Tables {
-    /// Makes reads of the tables fail, as on a node without a quorum, or lets them succeed again.
-    pub fn set_unavailable(&self, is_unavailable: bool) {
-        self.0.send_modify(|state| state.is_unavailable = is_unavailable);
-    }
-
     /// Sets a row and returns the table's revision.
     pub fn put(&self, table: &str, key: &str, value: impl Into<Vec<u8>>) -> u64 {
         self.change(|state| state.push(table, key, Some(value.into())))

@@ -82,8 +82,8 @@ class Hosts {
     const { header: { clusterId } } = await this.api("PUT", `/v1/balancers/${id}`, { name });
     const report = async () => {
       for (let seq = 1; !this.#isStopping; seq++) {
-        const problems = [{ table: "claims", key: `float/${address}`, kind: "NOTICE", reason: balancer.notice }];
-        if (balancer.notice) await this.api("POST", "/v1/reports", { acknowledgement: { id, clusterId, seq }, features: ["routes"], problems });
+        const notices = [JSON.stringify({ kind: "floating", address, ...balancer.notice })];
+        if (balancer.notice) await this.api("POST", "/v1/reports", { acknowledgement: { id, clusterId, seq }, features: ["feed"], notices });
         await sleep(REPORT_INTERVAL_MS);
       }
     };

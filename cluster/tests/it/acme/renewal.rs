@@ -7,7 +7,7 @@ use std::{
     time::{Duration, Instant, SystemTime},
 };
 
-use flux::certificates::{ACCOUNT_PREFIX, Topic, seal_key_of};
+use flux::certificates::{ACCOUNT_PREFIX, seal_key_of};
 use flux::tables::{RowWrite, Table};
 use serde_json::json;
 
@@ -108,7 +108,7 @@ async fn use_keys(rig: &Rig, keys: &[&str]) -> String {
     write_keys(&rig.path("own.key"), keys);
     let client = rig.client();
     eventually("the balancer reports the keys", LIMIT, async || {
-        let reports = client.certificate_reports(Topic::SealKeys).await.ok()?;
+        let reports = client.certificate_reports().await.ok()?;
         reports.first()?.seal_keys().filter(|ids| ids.len() == keys.len()).map(|ids| ids[0].to_owned())
     })
     .await

@@ -67,17 +67,13 @@ fn participant_without_the_feature_prevents_the_setting_and_only_balancers_get_m
     with_cluster(
         Options { nodes: 1, balancers: 0, backends: 1, ..options("internal_older") },
         async |cluster| {
-            let older = client(cluster).participate("edge", None);
-            older.joined().await;
-            assert!(expect(cluster, 6, &SET).await.contains("the balancer edge is too old"));
             let mut survivor = flux::Instance::new("survivor", "127.0.0.1", 1);
             survivor.metadata.insert("flux.internal".to_owned(), "lost-cluster:1".to_owned());
             let _registration = client(cluster).register(survivor).await.expect("the node is ready");
-            older.leave().await;
             expect(cluster, 0, &SET).await;
             let plain = watch(cluster).await;
             assert!(plain.contains("hello") && plain.matches("flux.internal").count() == 1, "{plain}");
-            let first = client(cluster).participate("new", None).watch().next().await;
+            let first = client(cluster).participate("new", None).feed(false).next().await;
             assert_eq!(format!("{first:?}").matches("flux.internal").count(), 2, "{first:?}");
         },
     );

@@ -31,13 +31,12 @@ fn registration_waits_for_participants_over_both_protocols() {
                 .build()
                 .expect("valid");
             let participant = client.participate("edge", None);
-            let (mut watch, mut view, reporter) =
-                (participant.watch(), flux::View::default(), participant.clone());
-            participant.report(|report| report.not_ready("pay-1", "warming up"));
+            let (mut feed, reporter) = (participant.feed(false), participant.clone());
+            participant.report(|report| report.not_ready("pay-1", Default::default(), "warming up"));
             let following = tokio::spawn(async move {
                 loop {
-                    view.apply(&watch.next().await);
-                    reporter.report(|report| report.set_revision(view.revision()));
+                    let step = feed.next().await;
+                    reporter.report(|report| report.set_position(&step.position));
                 }
             });
             participant.joined().await;
@@ -77,10 +76,9 @@ fn requests_of_a_balancer_that_applies_the_drain_late_have_the_whole_deadline() 
         let registration = client.register(instance).await.expect("valid");
         let balancer = async {
             tokio::time::sleep(Duration::from_secs(4)).await;
-            let mut view = flux::View::default();
-            view.apply(&participant.watch().next().await);
+            let step = participant.feed(false).next().await;
             participant.report(|report| {
-                report.set_revision(view.revision());
+                report.set_position(&step.position);
                 report.in_use("pay-1", "1 request in flight");
             });
             tokio::time::sleep(Duration::from_secs(3)).await;

@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use self::budget_wait::BudgetWait;
 use self::in_use::InUseSince;
 pub use self::report::{BarrierOutcome, BarrierReport, Budget, Unconfirmed};
-use crate::deploys::reported::notices;
+use crate::deploys::tables::{notices, notices_request};
 use crate::nodes::failover::{Dispatcher, final_error};
 use crate::nodes::transport::call::Call;
 use crate::{Code, Error};
@@ -178,15 +178,12 @@ impl Barrier {
     /// Adds what the balancers have cut to the `report` of a confirmed drain. A failure to ask does not fail the drain.
     async fn add_cuts(&self, mut report: BarrierReport) -> BarrierReport {
         let (Subject::Drained { id, .. } | Subject::Retired { id }) = &self.subject else { return report };
-        let request = wire::ListReportsRequest {
-            table: Topic::Drains.table().as_str().to_owned(),
-            ..Default::default()
-        };
+        let request = notices_request(Topic::Drains, None);
         let Ok(answer) = self.dispatcher.call_with_timeout(request, CALL_TIMEOUT_MIN).await else {
             return report;
         };
         let counts = answer.value.reports.iter().flat_map(notices).filter_map(|notice| match notice {
-            Notice::Cut { id: instance, count, .. } if instance == id => Some(count),
+            Notice::Cut { id: instance, count, .. } if instance == *id => Some(count),
             _ => None,
         });
         report.cut = counts.fold(0, u32::saturating_add);

@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+pub use flux_records::Notice;
 pub use flux_records::certificates::*;
-pub use flux_records::{Notice, Topic};
+use flux_records::{NoticeKey, Topic};
 use proto::registry::v1 as wire;
 
-use crate::deploys::tables::{Problem, ProblemKind, Table};
+use crate::deploys::tables::{Problem, ProblemKind, Table, notices, notices_request};
 use crate::{Client, Error};
 
 /// What one balancer has reported about certificates.
@@ -19,44 +20,59 @@ pub struct BalancerReport {
     pub silent: Duration,
     /// Whether it uses automatic certificates, or `None` if it has not reported to this leader yet.
     pub follows: Option<bool>,
-    /// Its problems, by key.
+    /// Its problems, by host name.
     pub problems: BTreeMap<String, Problem>,
+    notices: BTreeMap<NoticeKey, Notice>,
 }
 
 impl BalancerReport {
-    /// Iterates over the notices among its problems.
-    pub fn notices(&self) -> impl Iterator<Item = Notice<'_>> {
-        self.problems
-            .iter()
-            .filter_map(|(key, problem)| Notice::decode(Table::Certificates, key, &problem.reason))
+    /// Iterates over its notices.
+    pub fn notices(&self) -> impl Iterator<Item = &Notice> {
+        self.notices.values()
     }
 
     /// Returns the notice that would replace `like`, because it is of the same kind and has the same subject.
-    fn find(&self, like: &Notice<'_>) -> Option<Notice<'_>> {
-        let (key, problem) = self.problems.get_key_value(&like.encode().key)?;
-        Notice::decode(Table::Certificates, key, &problem.reason)
+    fn find(&self, like: Notice) -> Option<&Notice> {
+        self.notices.get(&like.key())
     }
 
     /// Returns the ids of the balancer's sealing keys, in the order of its file, if the report includes them.
     pub fn seal_keys(&self) -> Option<Vec<&str>> {
-        match self.find(&Notice::SealKeys { ids: Vec::new() })? {
-            Notice::SealKeys { ids } => Some(ids),
+        match self.find(Notice::SealKeys { ids: Vec::new() })? {
+            Notice::SealKeys { ids } => Some(ids.iter().map(String::as_str).collect()),
             _ => None,
         }
     }
 
     /// Returns why the balancer orders no certificate for `host`.
     pub fn exclusion(&self, host: &str) -> Option<&str> {
-        match self.find(&Notice::ExcludedHost { host, reason: "" })? {
+        match self.find(Notice::ExcludedHost { host: host.to_owned(), reason: String::new() })? {
             Notice::ExcludedHost { reason, .. } => Some(reason),
             _ => None,
         }
     }
 
+    /// Returns why the balancer cannot use or order a certificate for `host`, whatever the authority does.
+    pub fn own_failure(&self, host: &str) -> Option<&str> {
+        match self.find(Notice::BlockedRenewal { host: host.to_owned(), reason: String::new() }) {
+            Some(Notice::BlockedRenewal { reason, .. }) => Some(reason),
+            _ => self
+                .problems
+                .get(host)
+                .filter(|problem| problem.kind == ProblemKind::Failed)
+                .map(|problem| &*problem.reason),
+        }
+    }
+
+    /// Returns whether `host` has no certificate yet, and no order for it has failed.
+    pub fn is_ordering(&self, host: &str) -> bool {
+        self.find(Notice::Ordering { host: host.to_owned() }).is_some()
+    }
+
     /// Returns the Unix time by which the certificate file of `host` needs a successor.
     pub fn file_expiry_ms(&self, host: &str) -> Option<u64> {
-        match self.find(&Notice::ExpiringFile { host, expires_ms: 0 })? {
-            Notice::ExpiringFile { expires_ms, .. } => Some(expires_ms),
+        match self.find(Notice::ExpiringFile { host: host.to_owned(), expires_ms: 0 })? {
+            Notice::ExpiringFile { expires_ms, .. } => Some(*expires_ms),
             _ => None,
         }
     }
@@ -64,29 +80,38 @@ impl BalancerReport {
     /// Returns whether the balancer needs the certificate whose [`Status`] has this key.
     pub fn uses(&self, status_key: &str) -> bool {
         let id = status_key.strip_prefix(STATUS_PREFIX).unwrap_or(status_key);
-        self.find(&Notice::UnusedCertificate { id }).is_none()
+        self.find(Notice::UnusedCertificate { id: id.to_owned() }).is_none()
     }
 }
 
 impl Client {
-    /// Lists the balancers that are not lost, with what they report on a topic about certificates.
+    /// Lists the balancers that are not lost, with what they report about certificates.
     #[doc(hidden)]
-    pub async fn certificate_reports(&self, topic: Topic<'_>) -> Result<Vec<BalancerReport>, Error> {
-        let reports = self.reports_on(topic).await?;
-        Ok(reports.into_iter().filter_map(balancer_report).collect())
+    pub async fn certificate_reports(&self) -> Result<Vec<BalancerReport>, Error> {
+        let table = Table::Certificates.to_string();
+        let request = wire::ListReportsRequest { table, ..notices_request(Topic::Certificates, None) };
+        Ok(self
+            .dispatcher
+            .call(request)
+            .await?
+            .value
+            .reports
+            .into_iter()
+            .filter_map(balancer_report)
+            .collect())
     }
 }
 
 fn balancer_report(report: wire::ParticipantReport) -> Option<BalancerReport> {
+    let notices = notices(&report).map(|notice| (notice.key(), notice)).collect();
     let participant = report.participant?;
     if participant.state() == wire::participant::State::Lost || !participant.service.is_empty() {
         return None;
     }
     let problem = |problem: wire::TableProblem| {
         let kind = match problem.kind() {
-            wire::table_problem::Kind::Failed => ProblemKind::Failed,
             wire::table_problem::Kind::Pending => ProblemKind::Pending,
-            _ => ProblemKind::Notice,
+            _ => ProblemKind::Failed,
         };
         (problem.key, Problem { kind, reason: problem.reason })
     };
@@ -96,5 +121,6 @@ fn balancer_report(report: wire::ParticipantReport) -> Option<BalancerReport> {
         silent: Duration::from_millis(participant.silent_ms),
         follows: report.reported.then_some(follows),
         problems: report.problems.into_iter().map(problem).collect(),
+        notices,
     })
 }

@@ -2,6 +2,7 @@
 
 pub mod attempts;
 mod following;
+mod notices;
 mod report;
 mod tables;
 
@@ -40,7 +41,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(3);
 const LEAVE_TIMEOUT: Duration = Duration::from_secs(2);
 const LEAVE_TIMEOUT_UNAVAILABLE: Duration = Duration::from_millis(250);
 
-/// How long a watch waits for the join. A registry that cannot write can often still serve a catalog.
+/// How long a feed waits for the join. A registry that cannot write can often still serve a catalog.
 const JOIN_WAIT: Duration = Duration::from_millis(1_500);
 
 /// The pause before joining again.
@@ -55,7 +56,7 @@ const ERROR_PAUSE: Duration = Duration::from_secs(1);
 /// A balancer, or a client that balances by itself, on the roster of deploy barriers. Created by
 /// [`Client::participate`](crate::Client::participate).
 ///
-/// Apply the updates of [`Participant::watch`], and pass the result to [`Participant::report`]. A background task
+/// Apply the steps of [`Participant::feed`], and pass the result to [`Participant::report`]. A background task
 /// sends it to the registry, and joins again when necessary. Dropping the last clone leaves the roster, if the runtime
 /// keeps running for long enough.
 #[derive(Clone, Debug)]
@@ -65,7 +66,7 @@ pub struct Participant {
     _leave_on_drop: Arc<DropGuard>,
 }
 
-/// The state that the handles, the task and the watch share.
+/// The state that the handles, the task and the feed share.
 #[derive(Debug)]
 pub(crate) struct Shared {
     pub(crate) join: wire::JoinRequest,
@@ -147,7 +148,11 @@ impl Shared {
         self.report.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits a short time for the join. A watch that starts afterwards sees every drain that was confirmed without this
+    pub(crate) fn has_joined(&self) -> bool {
+        *self.stage.borrow() == Stage::Joined
+    }
+
+    /// Waits a short time for the join. A feed that starts afterwards sees every drain that was confirmed without this
     /// participant.
     pub(crate) async fn wait_for_join(&self) {
         let _ = timeout(JOIN_WAIT, self.stage.subscribe().wait_for(|stage| *stage != Stage::Joining)).await;
@@ -228,15 +233,10 @@ impl Task {
         }
     }
 
-    /// Sends the next acknowledgement, with its extension if there is one.
     async fn acknowledge(&mut self, base_seq: u64) -> Result<Acknowledged, Error> {
-        let (request, extended) = self.next_request(base_seq);
+        let request = self.next_request(base_seq);
         let limit = retry_timeout(CALL_TIMEOUT, self.failures);
-        let Some(mut extended) = extended else {
-            return Ok(self.dispatcher.call_as(&mut self.bearer, &request, limit).await?.value.result());
-        };
-        extended.acknowledgement = Some(request);
-        let answer = self.dispatcher.call_as(&mut self.bearer, &extended, limit).await;
+        let answer = self.dispatcher.call_as(&mut self.bearer, &request, limit).await;
         let result = answer.map(|answer| answer.value.result());
         let is_settled = match &result {
             Ok(result) => *result == Acknowledged::Accepted,
@@ -245,12 +245,12 @@ impl Task {
         };
         if is_settled {
             self.shared.report().attempts.finish();
-            self.dispatcher.positions.forget_earlier(&extended.earlier_histories);
+            self.dispatcher.positions.forget_earlier(&request.earlier_histories);
         }
         result
     }
 
-    fn next_request(&mut self, base_seq: u64) -> (wire::AcknowledgeRequest, Option<wire::ReportRequest>) {
+    fn next_request(&mut self, base_seq: u64) -> wire::ReportRequest {
         self.seq += 1;
         let mut report = self.shared.report();
         if base_seq == 0 {
@@ -258,16 +258,15 @@ impl Task {
         }
         let strangers = self.dispatcher.home.strangers();
         let notices = strangers
-            .iter()
-            .map(|(node, cluster_id)| Notice::OtherCluster { address: &node.rest, cluster_id });
+            .into_iter()
+            .map(|(node, cluster_id)| Notice::OtherCluster { address: node.rest.to_string(), cluster_id });
         report.set_notices(Topic::OtherClusters, notices);
-        let id = self.shared.join.id.clone();
-        let (mut extended, traffic) = (report.tables.take(), report.attempts.batch(Instant::now()));
-        if let Some(extended) = &mut extended {
-            extended.traffic = traffic;
-        }
-        report.add_histories(&mut extended);
-        (wire::AcknowledgeRequest { id, seq: self.seq, base_seq, ..report.take() }, extended)
+        let mut request = report.take();
+        request.traffic = report.attempts.batch(Instant::now());
+        let acknowledgement = request.acknowledgement.get_or_insert_default();
+        acknowledgement.id.clone_from(&self.shared.join.id);
+        (acknowledgement.seq, acknowledgement.base_seq) = (self.seq, base_seq);
+        request
     }
 
     async fn changes(&self) {

@@ -21,7 +21,6 @@ use crate::log::debug;
 use crate::nodes::access_failures::AccessFailures;
 use crate::nodes::backoff::retry_pause;
 use crate::nodes::failover::Dispatcher;
-use crate::nodes::positions::{Delivery, Feed, Positions};
 
 /// How long a poll waits for a change. It also bounds the time spent on a node that is cut off from the leader.
 const POLL_WAIT_MS: u32 = 2_000;
@@ -158,56 +157,24 @@ impl Settings {
 /// It delivers nothing while the registry is unavailable. Drop it to stop it.
 #[derive(Debug)]
 pub struct SettingsWatch {
-    latest: WatchStream<Latest>,
-    cluster_id: String,
-    /// [`Latest::losses`] at the last delivery.
-    losses: u64,
-    positions: Arc<Positions>,
+    latest: WatchStream<Settings>,
     _task: AbortOnDropHandle<()>,
-}
-
-#[derive(Clone, Debug, Default)]
-struct Latest {
-    cluster_id: String,
-    settings: Settings,
-    history: String,
-    /// How often the registry has lacked the position of the earlier settings.
-    losses: u64,
 }
 
 impl SettingsWatch {
     /// Waits for the first or the next settings. Changes in quick succession may be merged. This method is cancel-safe.
     pub async fn next(&mut self) -> Settings {
         match self.latest.next().await {
-            Some(latest) => self.deliver(latest),
+            Some(settings) => settings,
             // The task ends only when its runtime shuts down.
             None => std::future::pending().await,
         }
     }
 
-    fn deliver(&mut self, Latest { cluster_id, settings, history, losses }: Latest) -> Settings {
-        let history_lost = std::mem::replace(&mut self.losses, losses) != losses;
-        let (revision, is_reset) = (settings.revision, history_lost || self.cluster_id != cluster_id);
-        self.positions.deliver(
-            Feed::Settings,
-            Delivery { revision, history, is_reset, history_lost, ..Delivery::default() },
-        );
-        self.cluster_id = cluster_id;
-        settings
-    }
-
-    /// Returns the cluster of the settings that [`SettingsWatch::next`] returned last.
-    pub fn cluster_id(&self) -> &str {
-        &self.cluster_id
-    }
-
     pub(crate) fn begin(dispatcher: Arc<Dispatcher>) -> SettingsWatch {
-        let (sender, latest) = watch::channel(Default::default());
+        let (sender, latest) = watch::channel(Settings::default());
         SettingsWatch {
             latest: WatchStream::from_changes(latest),
-            cluster_id: String::new(),
-            losses: 0,
-            positions: Arc::clone(&dispatcher.positions),
             _task: AbortOnDropHandle::new(tokio::spawn(follow(dispatcher, sender))),
         }
     }
@@ -217,15 +184,14 @@ impl Stream for SettingsWatch {
     type Item = Settings;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Settings>> {
-        self.latest.poll_next_unpin(context).map(|latest| Some(self.deliver(latest?)))
+        self.latest.poll_next_unpin(context)
     }
 }
 
-async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Latest>) {
+async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Settings>) {
     // The cluster and revision of the last delivery.
     let mut held: Option<(String, u64)> = None;
-    let mut sent = Delivery::default();
-    let (mut history, mut losses) = (dispatcher.positions.get(Feed::Settings).last.history, 0);
+    let mut history = String::new();
     let (mut access_failures, mut failures) = (AccessFailures::default(), 0u32);
     loop {
         let next = Instant::now() + POLL_GAP;
@@ -242,16 +208,13 @@ async fn follow(dispatcher: Arc<Dispatcher>, latest: watch::Sender<Latest>) {
                 access_failures.clear("settings");
                 let revision = value.settings_revision;
                 let is_other_cluster = held.as_ref().is_some_and(|(cluster, _)| *cluster != cluster_id);
-                let is_lost = value.history_lost && !is_other_cluster;
-                losses += u64::from(is_lost);
                 history = value.history;
-                if is_lost || is_other_cluster || held.as_ref().is_none_or(|(_, held)| *held < revision) {
-                    held = Some((cluster_id.clone(), revision));
-                    let settings = Settings::new(revision, value.settings);
-                    latest.send_replace(Latest { cluster_id, settings, history: history.clone(), losses });
-                    sent = Delivery { revision, history: history.clone(), ..Delivery::default() };
-                } else if revision == sent.revision {
-                    dispatcher.positions.refresh(Feed::Settings, &mut sent, &history);
+                if value.history_lost
+                    || is_other_cluster
+                    || held.as_ref().is_none_or(|(_, held)| *held < revision)
+                {
+                    held = Some((cluster_id, revision));
+                    latest.send_replace(Settings::new(revision, value.settings));
                 }
                 sleep_until(next).await;
             }

@@ -14,7 +14,6 @@ use proto::registry::v1 as wire;
 pub use self::barrier::{TableBarrier, TableOutcome};
 use self::watch::Reader;
 pub use self::watch::TableWatch;
-pub use crate::deploys::reported::notices;
 use crate::{Client, Error};
 
 /// A value and the revision that set it.
@@ -113,8 +112,6 @@ pub enum ProblemKind {
     Failed,
     /// The row has not taken full effect yet, so they wait.
     Pending,
-    /// They ignore it.
-    Notice,
 }
 
 /// What keeps a participant from serving a row.
@@ -126,10 +123,15 @@ pub struct Problem {
     pub reason: String,
 }
 
-/// Returns the key and the problem under which a notice is reported.
-pub fn notice_as_problem(notice: &Notice<'_>) -> (String, Problem) {
-    let encoded = notice.encode();
-    (encoded.key, Problem { kind: ProblemKind::Notice, reason: encoded.text })
+/// Iterates over the notices in a [report](Client::reports_on).
+pub fn notices(report: &wire::ParticipantReport) -> impl Iterator<Item = Notice> {
+    report.notices.iter().filter_map(|json| Notice::decode(json))
+}
+
+/// Returns the request for the notices of a topic, which may be limited to one service.
+pub(crate) fn notices_request(topic: Topic, service: Option<&str>) -> wire::ListReportsRequest {
+    let service = service.unwrap_or_default().to_owned();
+    wire::ListReportsRequest { topic: topic.name(), service, ..Default::default() }
 }
 
 #[doc(hidden)]
@@ -175,9 +177,13 @@ impl Client {
         TableBarrier::new(Arc::clone(&self.dispatcher), table, revision)
     }
 
-    /// Lists the participants, each with its [`notices`] of one topic.
-    pub async fn reports_on(&self, topic: Topic<'_>) -> Result<Vec<wire::ParticipantReport>, Error> {
-        self.reports(Some(topic.table()), &topic.prefix()).await
+    /// Lists the participants, each with its [`notices`] of one topic, about `service` or about all.
+    pub async fn reports_on(
+        &self,
+        topic: Topic,
+        service: Option<&str>,
+    ) -> Result<Vec<wire::ParticipantReport>, Error> {
+        Ok(self.dispatcher.call(notices_request(topic, service)).await?.value.reports)
     }
 
     /// Lists the participants, each with its problems in `table` whose keys start with `prefix`.

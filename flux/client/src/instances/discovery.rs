@@ -75,15 +75,15 @@ impl Client {
     /// If called outside a Tokio runtime.
     pub fn discover(&self, service: &str) -> Discovery {
         let participant = self.participate(&self.dispatcher.name, Some(service));
-        let watch = participant.watch();
+        let feed = participant.feed(false);
         let shared = Arc::new(Shared {
             service: service.to_owned(),
             pool: Mutex::default(),
             changed: watch::Sender::new(()),
             participant,
-            access_error: watch.access_error(),
+            access_error: feed.access_error(),
         });
-        let task = tokio::spawn(task::run(Arc::clone(&shared), self.clone(), watch));
+        let task = tokio::spawn(task::run(Arc::clone(&shared), self.clone(), feed));
         Discovery { shared, _task: Arc::new(AbortOnDropHandle::new(task)) }
     }
 }

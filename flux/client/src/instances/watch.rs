@@ -1,9 +1,11 @@
-//! The watch handle and the task that keeps a gRPC stream or a long poll open. `cursor` validates the messages.
+//! The watch handle and the task that keeps a gRPC stream or a long poll open. `cursor` validates the messages. The
+//! same task follows the `feed` of a participant.
 //!
 //! Any node can serve a watch, so watches start on a random node and do not follow the leader. If the stream goes idle
 //! or ends, or the node loses its leader, the watch resumes at the same revision on another node.
 
 mod cursor;
+pub mod feed;
 #[cfg(test)]
 mod tests;
 
@@ -13,7 +15,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use futures_util::{Stream, StreamExt};
+use futures_util::{FutureExt, Stream, StreamExt};
 use prometheus::IntGauge;
 use proto::registry::v1 as wire;
 use tokio::sync::{mpsc, watch};
@@ -22,7 +24,7 @@ use tokio_stream::wrappers::WatchStream;
 use tokio_util::task::AbortOnDropHandle;
 
 use self::cursor::{Action, Cursor};
-use crate::deploys::participant;
+use self::feed::{Assembler, Feed};
 use crate::log::{debug, info, warn};
 use crate::nodes::access_failures::AccessFailures;
 use crate::nodes::backoff::{Backoff, should_log};
@@ -30,7 +32,6 @@ use crate::nodes::credentials::Bearer;
 use crate::nodes::failover::{Dispatcher, is_exhausted, leader_of};
 use crate::nodes::latency::{Latency, STREAM_INTERVAL, until};
 use crate::nodes::leader_hint::Node;
-use crate::nodes::positions::Delivery;
 use crate::nodes::transport::watch_message::{WatchMessage, Watcher};
 use crate::nodes::transport::{Failure, grpc};
 use crate::{Error, Participant, Transport, Update};
@@ -132,36 +133,14 @@ impl Watch {
         self.access_error.clone()
     }
 
-    /// Starts watching `service`, or all services if it is empty. `kind` is the value of the header that names the watcher.
-    pub(crate) fn begin(
-        dispatcher: Arc<Dispatcher>,
-        service: &str,
-        participant: Option<Arc<participant::Shared>>,
-        kind: &'static str,
-    ) -> Watch {
-        dispatcher.start_member_refresh();
+    /// Starts watching `service`, or all services if it is empty.
+    pub(crate) fn begin(dispatcher: Arc<Dispatcher>, service: &str) -> Watch {
         let (updates, incoming) = mpsc::channel(UPDATE_BUFFER_SIZE);
-        let (status, seen) = watch::channel(WatchStatus::default());
-        let watch_task = WatchTask {
-            service: service.to_owned(),
-            bearer: dispatcher.credentials().bearer(),
-            dispatcher,
-            cursor: Cursor::default(),
-            updates,
-            status,
-            last_leaderless_move: None,
-            tried: Vec::new(),
-            latency: Arc::default(),
-            node: None,
-            participant,
-            kind,
-            access_error: watch::Sender::new(None),
-            access_failures: AccessFailures::default(),
-        };
-        let access_error = watch_task.access_error.subscribe();
-        let task = AbortOnDropHandle::new(tokio::spawn(watch_task.run()));
+        let task = WatchTask::new(dispatcher, service, Consumer::Watch(updates));
+        let (status, access_error) = (task.status.subscribe(), task.access_error.subscribe());
         let access_errors = WatchStream::from_changes(access_error.clone());
-        Watch { updates: incoming, status: seen, access_error, access_errors, _task: task }
+        let _task = AbortOnDropHandle::new(tokio::spawn(task.run()));
+        Watch { updates: incoming, status, access_error, access_errors, _task }
     }
 }
 
@@ -179,35 +158,41 @@ impl Stream for Watch {
 }
 
 impl Participant {
-    /// Watches the participant's service, or all services. Only the revisions of this watch can be acknowledged.
+    /// Follows the participant's service, or all services. With `default_pool`, the instances of each service that has had a
+    /// stored route are marked.
     ///
-    /// The watch starts after the join, or after 1.5 s if the registry cannot record the join yet.
-    pub fn watch(&self) -> Watch {
-        self.watch_as(flux_records::internal::PARTICIPANT)
-    }
-
-    /// Like [`Participant::watch`], with a mark on the instances of each service that has had a stored route.
-    #[doc(hidden)]
-    pub fn watch_with_route_marks(&self) -> Watch {
-        self.watch_as(flux_records::internal::DEFAULT_POOL_PARTICIPANT)
-    }
-
-    fn watch_as(&self, kind: &'static str) -> Watch {
-        Watch::begin(
+    /// The feed starts after the join, or after 1.5 s if the registry cannot record the join yet.
+    pub fn feed(&self, default_pool: bool) -> Feed {
+        let (sender, steps) = mpsc::channel(UPDATE_BUFFER_SIZE);
+        let assembler = Box::new(Assembler::new(Arc::clone(&self.shared), sender, default_pool));
+        let task = WatchTask::new(
             Arc::clone(&self.dispatcher),
             &self.shared.join.service,
-            Some(Arc::clone(&self.shared)),
-            kind,
-        )
+            Consumer::Feed(assembler),
+        );
+        let (status, access_error) = (task.status.subscribe(), task.access_error.subscribe());
+        Feed { steps, status, access_error, _task: AbortOnDropHandle::new(tokio::spawn(task.run())) }
     }
 }
 
-/// The background task of a watch.
+/// Where a task delivers what it receives.
+enum Consumer {
+    Watch(mpsc::Sender<Update>),
+    Feed(Box<Assembler>),
+}
+
+/// The request that opens a stream or a long poll.
+enum Opening {
+    Watch(wire::WatchOpen, Watcher),
+    Feed(wire::SyncRequest),
+}
+
+/// The background task of a watch or a feed.
 struct WatchTask {
     dispatcher: Arc<Dispatcher>,
     service: String,
     cursor: Cursor,
-    updates: mpsc::Sender<Update>,
+    consumer: Consumer,
     status: watch::Sender<WatchStatus>,
     last_leaderless_move: Option<tokio::time::Instant>,
     /// The nodes disconnected from since the last message from a node with a leader, oldest first.
@@ -216,10 +201,6 @@ struct WatchTask {
     latency: Arc<Latency>,
     /// The node of the current or most recent stream.
     node: Option<Node>,
-    /// The participant that acknowledges the updates.
-    participant: Option<Arc<participant::Shared>>,
-    /// See [`Watcher::kind`].
-    kind: &'static str,
     /// The token of the current or most recent stream.
     bearer: Bearer,
     access_error: watch::Sender<Option<Error>>,
@@ -244,12 +225,32 @@ struct Disconnect {
 type StreamResult = Result<Infallible, Disconnect>;
 
 impl WatchTask {
+    fn new(dispatcher: Arc<Dispatcher>, service: &str, consumer: Consumer) -> WatchTask {
+        dispatcher.start_member_refresh();
+        WatchTask {
+            service: service.to_owned(),
+            bearer: dispatcher.credentials().bearer(),
+            dispatcher,
+            cursor: Cursor::default(),
+            consumer,
+            status: watch::Sender::default(),
+            last_leaderless_move: None,
+            tried: Vec::new(),
+            latency: Arc::default(),
+            node: None,
+            access_error: watch::Sender::new(None),
+            access_failures: AccessFailures::default(),
+        }
+    }
+
     async fn run(mut self) {
         let mut rng = fastrand::Rng::new();
         let turn = rng.usize(..1024);
         let mut failures = 0;
-        if let Some(participant) = &self.participant {
-            participant.wait_for_join().await;
+        if let Consumer::Feed(assembler) = &mut self.consumer {
+            assembler.participant.wait_for_join().await;
+            let history = assembler.participant.report().saved_history.clone();
+            assembler.resume(history);
         }
         loop {
             let node = self.choose(turn);
@@ -316,7 +317,7 @@ impl WatchTask {
 
     async fn follow(&mut self, node: &Node) -> StreamResult {
         let bearer = self.dispatcher.credentials().bearer();
-        // The new token may read other services than the old one.
+        // The new token may read other services than the old one. The cursor of a feed tells that to the node.
         if bearer != self.bearer && self.service.is_empty() {
             self.cursor.request_snapshot();
         }
@@ -336,15 +337,31 @@ impl WatchTask {
         }
     }
 
-    async fn open(&mut self, node: &Node) -> StreamResult {
+    /// Builds the request that continues after the last delivery.
+    fn opening(&mut self) -> Opening {
+        if let Consumer::Feed(assembler) = &mut self.consumer {
+            assembler.rewind(&mut self.cursor);
+        }
         let open = self.cursor.open(&self.service, &self.dispatcher.name, self.dispatcher.last_seen());
-        let bearer = self.dispatcher.visiting(node, &self.bearer);
-        let began = tokio::time::Instant::now();
-        let opening = until(
-            || began + self.latency.idle_timeout(),
-            self.dispatcher.connections.grpc().watch(node, &bearer, open, self.watcher()),
-        );
-        let stream = opening.await.ok_or_else(|| Disconnect::node("the node is not responding"))??;
+        match &self.consumer {
+            Consumer::Watch(_) => Opening::Watch(open, Watcher { history: self.cursor.history().to_owned() }),
+            Consumer::Feed(assembler) => Opening::Feed(assembler.request(open)),
+        }
+    }
+
+    async fn open(&mut self, node: &Node) -> StreamResult {
+        let (opening, bearer) = (self.opening(), self.dispatcher.visiting(node, &self.bearer));
+        let (grpc, began) = (self.dispatcher.connections.grpc(), tokio::time::Instant::now());
+        let opening = async {
+            match opening {
+                Opening::Watch(open, watcher) => {
+                    grpc.watch(node, &bearer, open, watcher).await.map(StreamExt::boxed)
+                }
+                Opening::Feed(request) => grpc.sync(node, &bearer, request).await.map(StreamExt::boxed),
+            }
+        };
+        let opened = until(|| began + self.latency.idle_timeout(), Box::pin(opening)).await;
+        let stream = opened.ok_or_else(|| Disconnect::node("the node is not responding"))??;
         self.latency.record(began.elapsed(), Duration::ZERO);
         self.read(stream).await
     }
@@ -375,14 +392,13 @@ impl WatchTask {
         let mut _connected = None;
         loop {
             let next = tokio::time::Instant::now() + POLL_GAP;
-            let open = self.cursor.open(&self.service, &self.dispatcher.name, self.dispatcher.last_seen());
-            let held = open.after_revision;
-            let messages = self
-                .dispatcher
-                .connections
-                .rest()
-                .poll(node, &self.dispatcher.visiting(node, &self.bearer), &open, self.watcher(), POLL_WAIT)
-                .await?;
+            let (opening, bearer) = (self.opening(), self.dispatcher.visiting(node, &self.bearer));
+            let (held, rest) = (self.cursor.revision(), self.dispatcher.connections.rest());
+            let messages = match opening {
+                Opening::Watch(open, watcher) => rest.poll(node, &bearer, &open, watcher, POLL_WAIT).await?,
+                Opening::Feed(request) => rest.sync(node, &bearer, &request, POLL_WAIT).await?,
+            };
+            let has_other_changes = messages.iter().any(|message| !message.step.cursor.is_empty());
             _connected.get_or_insert_with(|| self.connected(Transport::Rest));
             for message in messages {
                 self.take(message).await?;
@@ -392,7 +408,7 @@ impl WatchTask {
             if self.dispatcher.transport_for(node).await? == Transport::Grpc {
                 return Err(Disconnect::reopen("gRPC is reachable again"));
             }
-            if self.cursor.revision() == held {
+            if self.cursor.revision() == held && !has_other_changes {
                 sleep_until(next).await;
             }
         }
@@ -406,23 +422,24 @@ impl WatchTask {
             admitted.map_err(|error| Disconnect::stream(error.to_string()))?;
         }
         let history_lost = message.history.history_lost;
-        let action = self.cursor.take(message);
-        if let Action::Disconnect(why) = action {
-            return Err(Disconnect::stream(why));
-        }
+        let delivery = match &mut self.consumer {
+            Consumer::Watch(updates) => match self.cursor.take(message) {
+                Action::Disconnect(why) => return Err(Disconnect::stream(why)),
+                Action::Skip => None,
+                Action::Deliver(update) => Some(deliver(updates.clone(), update).left_future()),
+            },
+            Consumer::Feed(assembler) => {
+                let step = assembler.take(&mut self.cursor, message).map_err(Disconnect::stream)?;
+                step.map(|step| deliver(assembler.steps.clone(), step).right_future())
+            }
+        };
         self.record_contact(&header);
-        if let Action::Deliver(update) = action {
-            if history_lost {
-                warn!(service = %self.service, "the registry lacks the watch's position, as after a rollback; starting over");
-            }
-            if let Some(participant) = &self.participant {
-                let (revision, history) = (self.cursor.revision(), self.cursor.history().to_owned());
-                let is_reset = matches!(update, Update::Reset { .. });
-                let delivery = Delivery { revision, history, is_reset, history_lost, ..Delivery::default() };
-                participant.report().receive(&header.cluster_id, delivery);
-            }
-            self.updates.send(update).await.map_err(|_| Disconnect::stream("the watch was dropped"))?;
+        // Moving to another node now would drop the first parts of a step, each time.
+        let Some(delivery) = delivery else { return Ok(()) };
+        if history_lost {
+            warn!(service = %self.service, "the registry lacks the watch's position, as after a rollback; starting over");
         }
+        delivery.await?;
         if self.dispatcher.credentials().has_rotated(&self.bearer) {
             return Err(Disconnect::reopen("the token has changed"));
         }
@@ -469,13 +486,13 @@ impl WatchTask {
         )
     }
 
-    fn watcher(&self) -> Watcher {
-        Watcher { kind: self.kind, history: self.cursor.history().to_owned() }
-    }
-
     fn service_label(&self) -> &str {
         if self.service.is_empty() { "*" } else { &self.service }
     }
+}
+
+async fn deliver<T>(consumer: mpsc::Sender<T>, item: T) -> Result<(), Disconnect> {
+    consumer.send(item).await.map_err(|_| Disconnect::stream("the watch was dropped"))
 }
 
 impl Drop for WatchTask {

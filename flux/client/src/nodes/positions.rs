@@ -1,4 +1,4 @@
-//! The history positions of the revisions that a client has delivered. Does no I/O.
+//! The history positions of the tables that a client follows apart from its feed. Does no I/O.
 //!
 //! A participant sends each acknowledged revision with its position, so that a revision which a rollback has lost
 //! confirms nothing. It also sends the lost positions that resets have replaced, which are evidence of the rollback.
@@ -9,15 +9,6 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use flux_records::Table;
 use flux_records::history::EARLIER_HISTORIES_MAX;
 
-/// A feed that a client follows as a whole, apart from the instances.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Feed {
-    /// The settings of all services.
-    Settings,
-    /// All rows of a table.
-    Table(Table),
-}
-
 /// The history of one update.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Delivery {
@@ -27,8 +18,6 @@ pub(crate) struct Delivery {
     pub(crate) is_reset: bool,
     /// Whether the registry lacks the position of the earlier ones.
     pub(crate) history_lost: bool,
-    /// For a table, the revision that the catalog had when the update was read.
-    pub(crate) catalog_revision: u64,
 }
 
 /// The last update of a feed.
@@ -41,7 +30,7 @@ pub(crate) struct Held {
 
 impl Held {
     /// Moves on to `next`. If that follows a lost position, the position is added to the evidence in `positions`.
-    pub(crate) fn advance(&mut self, next: Delivery, positions: &Positions) {
+    fn advance(&mut self, next: Delivery, positions: &Positions) {
         if next.history_lost {
             positions.add_earlier(&self.last.history);
         }
@@ -60,26 +49,26 @@ impl Held {
 /// The positions of one client.
 #[derive(Debug, Default)]
 pub(crate) struct Positions {
-    feeds: Mutex<BTreeMap<Feed, Held>>,
+    feeds: Mutex<BTreeMap<Table, Held>>,
     /// The positions that may be lost, and that the registry has not been sent yet.
     earlier: Mutex<Vec<String>>,
 }
 
 impl Positions {
-    pub(crate) fn get(&self, feed: Feed) -> Held {
-        lock(&self.feeds).get(&feed).cloned().unwrap_or_default()
+    pub(crate) fn get(&self, table: Table) -> Held {
+        lock(&self.feeds).get(&table).cloned().unwrap_or_default()
     }
 
     /// Records the update that the application is about to get.
-    pub(crate) fn deliver(&self, feed: Feed, next: Delivery) {
-        lock(&self.feeds).entry(feed).or_default().advance(next, self);
+    pub(crate) fn deliver(&self, table: Table, next: Delivery) {
+        lock(&self.feeds).entry(table).or_default().advance(next, self);
     }
 
     /// Replaces the position of `sent` with `history`, a later position of the same revision, so that a feed which rarely
     /// changes does not age out of the registry's history. Does nothing until the application has got `sent`.
-    pub(crate) fn refresh(&self, feed: Feed, sent: &mut Delivery, history: &str) {
+    pub(crate) fn refresh(&self, table: Table, sent: &mut Delivery, history: &str) {
         let mut feeds = lock(&self.feeds);
-        let Some(Held { last, .. }) = feeds.get_mut(&feed) else { return };
+        let Some(Held { last, .. }) = feeds.get_mut(&table) else { return };
         if (last.revision, &last.history) == (sent.revision, &sent.history) {
             (last.history, sent.history) = (history.to_owned(), history.to_owned());
         }
@@ -116,9 +105,9 @@ mod tests {
         let update = |history: &str| Delivery { revision: 4, history: history.into(), ..Delivery::default() };
         let mut sent = update("second");
         for (delivered, expected) in [("first", "first"), ("second", "later")] {
-            positions.deliver(Feed::Settings, update(delivered));
-            positions.refresh(Feed::Settings, &mut sent, "later");
-            assert_eq!(positions.get(Feed::Settings).last.history, expected);
+            positions.deliver(Table::Certificates, update(delivered));
+            positions.refresh(Table::Certificates, &mut sent, "later");
+            assert_eq!(positions.get(Table::Certificates).last.history, expected);
         }
     }
 
@@ -126,15 +115,9 @@ mod tests {
     fn revision_from_before_a_reset_keeps_its_lost_position() {
         let (positions, mut label) = (Positions::default(), String::new());
         let deliver = |revision, history: &str, history_lost| {
-            let next = Delivery {
-                revision,
-                history: history.into(),
-                is_reset: history_lost,
-                history_lost,
-                ..Delivery::default()
-            };
-            positions.deliver(Feed::Settings, next);
-            positions.get(Feed::Settings)
+            let next = Delivery { revision, history: history.into(), is_reset: history_lost, history_lost };
+            positions.deliver(Table::Certificates, next);
+            positions.get(Table::Certificates)
         };
         deliver(9, "lost", false).label(9, &mut label);
         let held = deliver(4, "new", true);

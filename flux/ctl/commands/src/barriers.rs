@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use flux_client::{Barrier, BarrierOutcome, BarrierReport, Code, Status};
 use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
-use flux_records::released_texts::{LostObjection, NotReady};
+use flux_records::{Cause, LostBalancers};
 use flux_session::flags::values::duration;
 use flux_session::output::console::printable;
 use flux_session::output::{self, caveats};
@@ -192,7 +192,7 @@ fn conclude(
     }
     if has_lost {
         let what = format!("{id} is not {goal}, because the registry has lost {}", lost());
-        return Err(CliError::TimedOut { what, hint: LostObjection::REMEDY.to_owned() });
+        return Err(CliError::TimedOut { what, hint: LostBalancers::REMEDY.to_owned() });
     }
     require_confirmed(session, &format!("{id} is not {goal}"), deadline, report)
 }
@@ -205,8 +205,7 @@ pub fn require_confirmed(
     report: &BarrierReport,
 ) -> Result<(), CliError> {
     caveats(report).for_each(|caveat| session.console.log(&caveat));
-    let has_bad_status =
-        report.unconfirmed.iter().any(|it| matches!(NotReady::parse(&it.reason), NotReady::BadStatus { .. }));
+    let has_bad_status = report.unconfirmed.iter().any(|it| it.cause == Cause::BadStatus);
     let hint = match report.outcome {
         BarrierOutcome::Confirmed => return Ok(()),
         BarrierOutcome::BudgetNotMet => {

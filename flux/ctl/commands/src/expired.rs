@@ -24,7 +24,7 @@ pub(crate) struct Served {
 
 /// Lists those of one service or of all, by id. Returns none without a leader.
 pub(crate) async fn read(client: &Client, service: Option<&str>) -> Vec<Served> {
-    let call = Box::pin(client.reports_on(service.map_or(Topic::Traffic, Topic::TrafficOf)));
+    let call = Box::pin(client.reports_on(Topic::Traffic, service));
     let Some(Ok(reports)) = within(client, TIMEOUT, call).await else { return Vec::new() };
     let mut all = BTreeMap::new();
     for report in &reports {

@@ -46,7 +46,7 @@ impl Holders {
 pub fn read(client: &Client) -> LocalBoxFuture<'_, Result<BTreeMap<IpAddr, Holders>, Error>> {
     Box::pin(async move {
         let mut all = BTreeMap::<IpAddr, Holders>::new();
-        for report in Box::pin(client.reports_on(Topic::FloatingAddresses)).await? {
+        for report in Box::pin(client.reports_on(Topic::FloatingAddresses, None)).await? {
             let Some(balancer) = &report.participant else { continue };
             for notice in notices(&report) {
                 let Notice::Floating(state) = notice else { continue };

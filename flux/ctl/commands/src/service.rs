@@ -230,7 +230,7 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
             );
             require_none_keeps(
                 &client,
-                Notice::KeptInternal { service },
+                Notice::KeptInternal { service: service.clone() },
                 service,
                 "the setting `internal`",
                 hint,
@@ -247,8 +247,14 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         let hint =
             "the balancers serve the registry's routes after their next change, so add the policy again"
                 .to_owned();
-        require_none_keeps(&client, Notice::KeptRoutes { service }, service, "the protected routes", hint)
-            .await?;
+        require_none_keeps(
+            &client,
+            Notice::KeptRoutes { service: service.clone() },
+            service,
+            "the protected routes",
+            hint,
+        )
+        .await?;
         Box::pin(certs::await_hosts(session, &new.hosts, began, *deadline)).await?;
     }
     Ok(())
@@ -270,14 +276,14 @@ fn require_none_lost(report: &BarrierReport, stored: &str) -> Result<(), CliErro
 /// Fails if a balancer reports the notice `kept`, which says that it keeps `what` for the service.
 async fn require_none_keeps(
     client: &flux_client::Client,
-    kept: Notice<'_>,
+    kept: Notice,
     service: &str,
     what: &str,
     hint: String,
 ) -> Result<(), CliError> {
     let failed =
         |error| CliError::call("the change is stored, but the balancers' reports cannot be read", error);
-    let mut reports = Box::pin(client.reports_on(Topic::Balancer)).await.map_err(failed)?;
+    let mut reports = Box::pin(client.reports_on(Topic::Protection, None)).await.map_err(failed)?;
     reports.retain(|report| notices(report).any(|notice| notice == kept));
     let names: Vec<String> =
         reports.into_iter().filter_map(|report| Some(report.participant?.name)).collect();

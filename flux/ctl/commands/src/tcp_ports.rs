@@ -20,7 +20,7 @@ pub(crate) async fn unapplied(client: &Client, settings: &Settings) -> Result<Ve
         return Ok(Vec::new());
     }
     let mut found = Vec::new();
-    for report in Box::pin(client.reports_on(Topic::ClosedPorts)).await? {
+    for report in Box::pin(client.reports_on(Topic::ClosedPorts, None)).await? {
         let is_balancer =
             |it: &proto::registry::v1::Participant| it.service.is_empty() && it.state() != State::Lost;
         let Some(name) =
@@ -30,7 +30,7 @@ pub(crate) async fn unapplied(client: &Client, settings: &Settings) -> Result<Ve
         };
         for notice in notices(&report) {
             let Notice::ClosedPort { service, reason } = notice else { continue };
-            let Some(of) = settings.services.get(service) else { continue };
+            let Some(of) = settings.services.get(&service) else { continue };
             found.push(Unapplied {
                 message: format!("the TCP port of {service} is closed at the balancer {name}: {reason}"),
                 remedy: format!(

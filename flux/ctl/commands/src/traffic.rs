@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use flux_client::internal::within;
 use flux_client::{Answer, Instance, ServiceSummary, ServiceTraffic, TrafficQuery, TrafficSummary};
-use flux_records::released_texts::NotReady;
+use flux_records::Cause;
 use flux_session::Session;
 use flux_session::output::{Output, instance_rows, line, service_rows, table};
 use proto::registry::v1::{ListRotationRequest, rotation::State};
@@ -59,7 +59,7 @@ pub(crate) async fn notes(session: &Session<'_>, service: &str) -> Notes {
     let Some(Ok(answer)) = within(&session.client, TIMEOUT, call).await else { return Notes::new() };
     let notes = answer.value.instances.into_iter().filter_map(|summary| {
         let at = summary.exception.filter(|it| matches!(it.state(), State::InRotation | State::NotReady))?;
-        let is_ejected = matches!(NotReady::parse(&at.reason), NotReady::Ejected { .. });
+        let is_ejected = Cause::named(&at.cause) == Cause::Ejected;
         let is_degraded = at.state() == State::InRotation || is_ejected;
         let text = format!("{}: {}", if at.name.is_empty() { at.id } else { at.name }, at.reason);
         Some((summary.instance_id, Note { service: summary.service, text, is_degraded }))

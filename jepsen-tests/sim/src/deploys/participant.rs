@@ -155,7 +155,12 @@ impl Balancer {
                 seq,
                 base_seq,
                 obstacles: new
-                    .map(|(id, kind)| (id.clone(), Obstacle { kind: *kind, reason: String::new() }))
+                    .map(|(id, kind)| {
+                        (
+                            id.clone(),
+                            Obstacle { kind: *kind, reason: String::new(), cause: Default::default() },
+                        )
+                    })
                     .collect(),
                 cleared: known.keys().filter(|id| !obstacles.contains_key(id)).cloned().collect(),
                 ..Acknowledgement::default()

@@ -240,7 +240,7 @@ impl Links {
             }
             let (links, router) = (self.clone(), router.clone());
             async move {
-                while Some(request.uri().path()) == proto::calls::REGISTRY_WATCH.grpc
+                while Some(request.uri().path()) == proto::calls::TABLES_SYNC.grpc
                     && links.has_fault(party, LinkFault::WatchStalled)
                 {
                     tokio::time::sleep(Duration::from_millis(100)).await;

@@ -3,13 +3,13 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use flux_records::{ExpiredInstance, observations::Observations};
+use flux_records::{ExpiredInstance, json_only, observations::Observations};
 use registry_catalog::{InstanceId, ServiceName, tables::Table};
 use registry_deploys::{
     barriers::{
         Acknowledgement, Barrier, BarrierFilter, BarrierList, Budget, Details, Extension, Failure,
-        ParticipantReport, ParticipantStatus, Receipt, Rotation, RotationList, Shortage, TableBarrier,
-        TableVerdict, UnservedRoutes, Verdict,
+        NoticeFilter, ParticipantReport, ParticipantStatus, Receipt, Rotation, RotationList, Shortage,
+        TableBarrier, TableVerdict, UnservedRoutes, Verdict,
     },
     engine::{Assignment, Deploy, Placement, Progress, Request, RunningCommand, SupervisorReport},
     host_states::{ExpectedHost, HostReport},
@@ -76,6 +76,8 @@ pub enum Call {
     ListReports {
         table: Option<Table>,
         prefix: String,
+        #[serde(default, with = "json_only")]
+        notices: Option<NoticeFilter>,
     },
     /// Returns [`Response::Traffic`].
     Traffic(TrafficFilter),
@@ -107,6 +109,29 @@ pub enum Call {
     },
     /// Returns [`Response::HostStates`].
     HostStates(Vec<ExpectedHost>),
+    /// Another call in JSON. The reply is JSON too.
+    InJson(String),
+}
+
+/// The feature level from which nodes understand [`Call::InJson`].
+pub const JSON_CALLS_LEVEL: u32 = 11;
+
+impl Call {
+    /// Returns whether the call or its reply has fields that bincode leaves out.
+    pub fn needs_json(&self) -> bool {
+        match self {
+            Call::Report(_, extension)
+            | Call::ObservedReport(_, extension, _)
+            | Call::DetailedReport(_, extension, ..) => extension.follows_feed(),
+            Call::Acknowledge(ack) => !ack.obstacles.is_empty(),
+            Call::Wait { .. }
+            | Call::WaitTable { .. }
+            | Call::ListReports { .. }
+            | Call::Rotation(_)
+            | Call::ListRotation(_) => true,
+            _ => false,
+        }
+    }
 }
 
 /// Keeps the place of a variant that was removed, because bincode encodes a variant by its position.

@@ -137,6 +137,11 @@ impl Registry {
         self.0.core.history()
     }
 
+    /// Returns `position` as a client gets it.
+    pub(super) fn history_text(&self, position: Option<registry_catalog::lineage::Position>) -> String {
+        self.0.core.history_text(position)
+    }
+
     /// Records that the caller has read the instances of `service`, or of all services, so that drains can name it.
     pub fn note_read(&self, api: ReadApi, service: Option<&str>) {
         let Session { core, client, identity, .. } = &*self.0;

@@ -1,26 +1,17 @@
 //! Keeps internal services away from the public listeners of balancers, and routed services away from
 //! their default pools.
 
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use std::{collections::BTreeSet, sync::Arc};
 
-use flux_records::internal::{FEATURE, MARK_HISTORY_KEY, MARK_KEY, Mark, ROUTED_KEY};
+use flux_records::internal::{MARK_HISTORY_KEY, MARK_KEY, Mark, ROUTED_KEY};
 use registry_catalog::{
     Catalog, Event, EventKind, Record, ServiceName,
     lineage::{Lineage, Relation},
     routes::RoutedServices,
 };
-use registry_deploys::barriers::State;
-use tokio::time::{Instant, sleep};
 
-use super::{Core, Error, cluster::histories::parse_history};
-use crate::{
-    consensus,
-    watch::{Batch, Shared, Snapshot, Update},
-};
-
-/// How long the balancers get to report to a new leader. They do so twice a second.
-const REPORTS_WAIT: Duration = Duration::from_secs(2);
-const REPORTS_POLL: Duration = Duration::from_millis(100);
+use super::cluster::histories::parse_history;
+use crate::watch::{Batch, Shared, Snapshot, Update};
 
 /// A watcher of all services that gets the instances of internal services with a [`Mark`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,35 +129,5 @@ impl InternalFilter {
         let mut marked = Record::clone(record);
         Arc::make_mut(&mut marked.spec).metadata = others.chain(marks.iter().copied()).collect();
         Arc::new(marked)
-    }
-}
-
-impl Core {
-    /// Fails if `service` is not internal yet, and a connected balancer does not know internal services.
-    pub(super) async fn admit_internal(&self, service: &ServiceName) -> Result<(), Error> {
-        let is_internal = |catalog: &Catalog| catalog.settings().get(service).is_some_and(|of| of.internal);
-        if self.read_fresh(is_internal).await?.value {
-            return Ok(());
-        }
-        let deadline = Instant::now() + REPORTS_WAIT;
-        let older = loop {
-            let mut older = self.reports(None, "").await?.value;
-            older.retain(|it| {
-                it.status.service.is_none()
-                    && it.status.state == State::Connected
-                    && !it.features.iter().any(|feature| feature == FEATURE)
-            });
-            if older.iter().all(|it| it.reported) || Instant::now() >= deadline {
-                break older;
-            }
-            sleep(REPORTS_POLL).await;
-        };
-        let Some(first) = older.iter().find(|it| it.reported) else { return Ok(()) };
-        let why = format!(
-            "the balancer {} is too old for internal services, and could serve {service} to the public: upgrade or \
-             stop it",
-            first.status.name
-        );
-        Err(consensus::Error::Refused { why }.into())
     }
 }

@@ -8,13 +8,13 @@ mod saved_keys;
 
 use std::time::Duration;
 
-use flux_records::Notice;
 use flux_records::drain::HostDrain;
+use flux_records::{Notice, Topic};
 use registry_catalog::{
     Catalog, Command, Effect, Outcome, Refusal, Role, ServiceName,
     tables::{self, RowWrite, Table, Written},
 };
-use registry_deploys::barriers::{ParticipantReport, TableBarrier, TableVerdict};
+use registry_deploys::barriers::{NoticeFilter, ParticipantReport, TableBarrier, TableVerdict};
 use tokio::time::Instant;
 
 pub use self::{
@@ -66,19 +66,23 @@ impl Registry {
         self.while_valid(Box::pin(core.await_table(barrier, timeout))).await
     }
 
-    /// Lists the participants, each with the problems in `table` under `prefix` that the caller may see.
+    /// Lists the participants, each with the problems in `table` under `prefix` and the `notices` that the caller may see.
     pub async fn reports(
         &self,
         table: Option<Table>,
         prefix: &str,
+        notices: Option<NoticeFilter>,
     ) -> Result<Answer<Vec<ParticipantReport>>, Error> {
-        let core = self.authorize("list_reports", self.need_for_reports(table))?;
-        let mut answer = core.reports(table, prefix).await?;
+        let has_certificates = notices.as_ref().is_some_and(|filter| filter.topic == Topic::Certificates);
+        let subject = has_certificates.then_some(Table::Certificates).or(table);
+        let core = self.authorize("list_reports", self.need_for_reports(subject))?;
+        let mut answer = core.reports(table, prefix, notices).await?;
         answer.value.retain(|report| {
             report.status.service.as_ref().is_none_or(|service| self.may_see_participant(Some(service)))
         });
         for report in &mut answer.value {
             report.problems.retain(|(table, key, _)| self.may_see_problem(*table, key));
+            report.notices.retain(|notice| self.may_see_notice(notice));
         }
         Ok(answer)
     }
@@ -116,17 +120,22 @@ impl Registry {
     fn may_see_problem(&self, table: Table, key: &str) -> bool {
         let identity = self.identity();
         let is_own_host = || !key.contains('.') || identity.grants().allows_route(Some(key));
-        let may_read =
-            |service| ServiceName::new(service).is_ok_and(|name| identity.allows(Role::Read, &name));
-        // The key alone identifies these two notices.
-        let kept = || match Notice::decode(table, key, "") {
-            Some(Notice::KeptRoutes { service } | Notice::KeptInternal { service }) => Some(service),
-            _ => None,
-        };
         identity.allows_all(Role::Read)
             || self.may_read_row(table, key)
-            || kept().is_some_and(may_read)
             || (table == Table::Certificates && is_own_host())
+    }
+
+    fn may_see_notice(&self, notice: &Notice) -> bool {
+        let (identity, key) = (self.identity(), notice.key());
+        match key.topic {
+            Topic::Certificates => {
+                self.may_see_problem(Table::Certificates, notice.host().unwrap_or_default())
+            }
+            _ => {
+                identity.allows_all(Role::Read)
+                    || ServiceName::new(key.service).is_ok_and(|name| identity.allows(Role::Read, &name))
+            }
+        }
     }
 
     /// Returns whether the caller may read the row `key`.
@@ -169,8 +178,9 @@ impl Core {
         &self,
         table: Option<Table>,
         prefix: &str,
+        notices: Option<NoticeFilter>,
     ) -> Result<Answer<Vec<ParticipantReport>>, Error> {
-        let call = Call::ListReports { table, prefix: prefix.to_owned() };
+        let call = Call::ListReports { table, prefix: prefix.to_owned(), notices };
         match self.ask_leader(call, Instant::now(), &mut false).await? {
             (revision, Response::Reports(reports)) => Ok(self.answer_at(revision, reports)),
             _ => Err(unexpected()),

@@ -5,6 +5,7 @@ mod commit_times;
 mod drain_starts;
 mod historical;
 mod keys;
+mod steps;
 mod waiter;
 mod watcher;
 
@@ -28,6 +29,7 @@ use tokio::{sync::Semaphore, time::Instant};
 use self::{commit_times::CommitTimes, drain_starts::DrainStarts, waiter::Waiters};
 pub use self::{
     historical::{Changes, InstanceHistory, Recent},
+    steps::{Revisions, Step, StepWatcher},
     waiter::Waiter,
     watcher::{TooManyResets, Update, Watcher},
 };
@@ -53,6 +55,8 @@ struct Inner {
     settings_revision: ordered_watch::Sender<u64>,
     /// Publishes the revision of each table.
     table_revisions: [ordered_watch::Sender<u64>; Table::ALL.len()],
+    /// Publishes the revisions that the feeds of participants follow besides the catalog's.
+    feed_revisions: ordered_watch::Sender<Revisions>,
     /// Signals each applied entry, including those that create no revision.
     entries: ordered_watch::Sender<()>,
     watchers: AtomicUsize,
@@ -98,6 +102,7 @@ impl WatchableStore {
             revision,
             settings_revision: ordered_watch::channel(0).0,
             table_revisions: Table::ALL.map(|_| ordered_watch::channel(0).0),
+            feed_revisions: ordered_watch::channel(Revisions::default()).0,
             entries: ordered_watch::channel(()).0,
             watchers: AtomicUsize::new(0),
             watchers_max,
@@ -200,6 +205,8 @@ impl WatchableStore {
         for (sender, new) in others.into_iter().chain(self.0.table_revisions.iter().zip(tables)) {
             sender.send_if_modified(|current| std::mem::replace(current, new) != new);
         }
+        let feed = self.read(Revisions::of);
+        self.0.feed_revisions.send_if_modified(|current| std::mem::replace(current, feed) != feed);
         self.0.entries.send_replace(());
     }
 

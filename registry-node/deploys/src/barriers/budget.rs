@@ -11,12 +11,11 @@ use std::{
 };
 
 use failpoints::Bug;
+use flux_records::Cause;
 use registry_catalog::{Catalog, InstanceId, Record, ServiceName, Status, tables::Table};
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Entry, Failure, Need, ObstacleKind, Report, Shortage, State, Tracker, deploys::Cause, shortages::Supply,
-};
+use super::{Entry, Failure, Need, ObstacleKind, Report, Shortage, State, Tracker, shortages::Supply};
 
 /// A drain command lists this many instances beyond `min_ready`, in case some stop before it is applied.
 const SPARE: usize = 64;
@@ -196,7 +195,8 @@ impl Tracker {
         for entry in self.connected(record.service()) {
             let report = catalog_report(entry).filter(|report| report.revision >= record.mod_rev);
             let obstacle = report.and_then(|report| report.obstacle(&record.spec.id, ObstacleKind::NotReady));
-            let obstacle = obstacle.filter(|reason| Cause::of(reason) != Cause::Unchecked);
+            let obstacle =
+                obstacle.filter(|obstacle| !matches!(obstacle.cause, Cause::Unchecked | Cause::Unknown));
             let is_unrouted = report.is_some_and(|report| report.excludes(&record.spec));
             any |= obstacle.is_some();
             all &= obstacle.is_some() || is_unrouted || !entry.is_balancer();

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use flux_records::released_texts::{NotReady, UNCHECKED_REASON};
 use flux_records::{ExpiredInstance, LostBalancers};
 use registry_catalog::{Health, InstanceId, Record, ServiceName};
 
@@ -29,28 +28,6 @@ impl Readiness {
     }
 }
 
-/// Why a participant keeps an instance that is up out of rotation.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Cause {
-    /// It has yet to check the instance.
-    Unchecked,
-    /// It has ejected the instance or rejects its tags, whatever the health check says.
-    Excluded,
-    /// The instance fails its health check.
-    FailedCheck,
-}
-
-impl Cause {
-    /// Classifies the reason of an obstacle.
-    pub(super) fn of(reason: &str) -> Cause {
-        match NotReady::parse(reason) {
-            NotReady::Other(UNCHECKED_REASON) => Cause::Unchecked,
-            NotReady::Ejected { .. } | NotReady::TagRejected { .. } => Cause::Excluded,
-            NotReady::BadStatus { .. } | NotReady::Other(_) => Cause::FailedCheck,
-        }
-    }
-}
-
 impl Tracker {
     /// Returns the state of an instance whose status is up.
     pub fn readiness(&self, record: &Record) -> Readiness {
@@ -68,10 +45,10 @@ impl Tracker {
             let selection =
                 report.selectors.as_ref().map(|all| all.select(spec.service.as_str(), &spec.version));
             match report.obstacle(&spec.id, ObstacleKind::NotReady) {
-                Some(why) if Cause::of(why) == Cause::FailedCheck => {
-                    (reason, fails_check) = (Some(why), true)
+                Some(obstacle) if obstacle.cause.is_failed_check() => {
+                    (reason, fails_check) = (Some(obstacle.reason.as_str()), true)
                 }
-                Some(why) => reason = reason.or(Some(why)),
+                Some(obstacle) => reason = reason.or(Some(&obstacle.reason)),
                 // A caller does not report its health checks.
                 None => in_rotation |= entry.is_balancer() && selection != Some(Selection::None),
             }

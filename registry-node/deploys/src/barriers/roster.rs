@@ -12,7 +12,6 @@ use std::{
 use flux_records::{
     drain::{HostDrain, KEY_PREFIX},
     participant::directory,
-    released_texts::StoppedBalancer,
 };
 use registry_catalog::{Catalog, Command, Moment, PARTICIPANTS_MAX, Phase, tables::Table};
 
@@ -87,7 +86,11 @@ impl Tracker {
 
     /// Names the stopped balancers, which a barrier passes over. One may have started again without reaching the registry.
     pub(super) fn stopped_warnings(&self) -> impl Iterator<Item = String> {
-        self.stopped.iter().map(|name| StoppedBalancer { name }.to_string())
+        self.stopped.iter().map(|name| {
+            format!(
+                "the balancer {name} has stopped, and applies this only once it reaches the registry again"
+            )
+        })
     }
 
     /// Returns the commands that bring the roster up to date, each with its reason. The removals are first.

@@ -5,6 +5,7 @@ use std::{
     time::Instant,
 };
 
+use flux_records::{Cause, json_only};
 use registry_catalog::{Catalog, Health, InstanceId, Record, ServiceName, Status};
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +48,9 @@ pub struct Rotation {
     pub state: RotationState,
     /// Empty if the instance is drained, or in rotation with its full share.
     pub reason: String,
+    /// The same for programs.
+    #[serde(default, with = "json_only")]
+    pub cause: Cause,
 }
 
 /// The states of an instance at all participants that are not lost.
@@ -123,7 +127,7 @@ impl<'a> Subject<'a> {
             (_, Some(it)) if it.kind == ObstacleKind::InUse => (RotationState::InUse, it.reason.as_str()),
             _ if !is_up => (RotationState::Drained, ""),
             _ if is_critical => (RotationState::NotReady, "one of the instance's checks is critical"),
-            (_, Some(it)) => (RotationState::NotReady, it.reason.as_str()),
+            (_, Some(obstacle)) => return (RotationState::NotReady, Reason::Obstacle(obstacle)),
             (Selection::AnyVersion, None) if !self.has_share => (
                 RotationState::Standby,
                 "its version has no traffic share, so it gets requests only if the versions with a share fail",
@@ -138,8 +142,8 @@ impl<'a> Subject<'a> {
 
     fn rotation_at(&self, id: &str, entry: &Entry, now: Instant) -> Rotation {
         let (state, reason) = self.state_at(entry);
-        let reason = reason.describe(entry, self.revision(), now);
-        Rotation { id: id.to_owned(), name: entry.participant.name.clone(), state, reason }
+        let (cause, reason) = (reason.cause(), reason.describe(entry, self.revision(), now));
+        Rotation { id: id.to_owned(), name: entry.participant.name.clone(), state, reason, cause }
     }
 }
 

@@ -1,8 +1,8 @@
-//! What participants report about tables, and the barrier on a table's revision.
+//! The problems and notices that participants report, and the barrier on a table's revision.
 
 use std::{collections::BTreeMap, time::Instant};
 
-use flux_records::{ExpiredInstance, Notice, Topic};
+use flux_records::{Cause, ExpiredInstance, Notice, NoticeKey, Topic, json_only, participant::FEED_FEATURE};
 use registry_catalog::{
     Catalog, Record,
     tables::{KEY_SEPARATOR, Table},
@@ -24,7 +24,7 @@ pub enum ProblemKind {
     Failed,
     /// The row has not taken full effect yet, so they wait.
     Pending,
-    /// They ignore it.
+    /// They ignore it. Only a node of 0.1.6 passes on such a problem.
     Notice,
 }
 
@@ -53,6 +53,28 @@ pub struct Extension {
     /// The encoding of this type is frozen, so it travels beside it.
     #[serde(skip)]
     pub details: Details,
+    /// The notices that have ended since the acknowledgement's `base_seq`.
+    #[serde(default, with = "json_only")]
+    pub ended_notices: Vec<Notice>,
+    /// The notices that are new or have changed since then.
+    #[serde(default, with = "json_only")]
+    pub notices: Vec<Notice>,
+}
+
+impl Extension {
+    /// Returns whether the participant follows the feed.
+    pub fn follows_feed(&self) -> bool {
+        self.features.iter().any(|feature| feature == FEED_FEATURE)
+    }
+}
+
+/// Selects notices.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NoticeFilter {
+    /// Their topic.
+    pub topic: Topic,
+    /// The service that they are about, or `None` for all.
+    pub service: Option<String>,
 }
 
 /// What a balancer also reports. Each report has all of it.
@@ -71,7 +93,7 @@ pub struct TableBarrier {
     pub table: Table,
     /// The table's revision.
     pub revision: u64,
-    /// The barrier fails at a balancer that lacks this feature.
+    /// A leader of 0.1.6 fails the barrier at a balancer that lacks this feature.
     pub feature: String,
     /// The rows whose problems count. Each also stands for the keys that continue it with [`KEY_SEPARATOR`].
     pub keys: Vec<String>,
@@ -110,8 +132,11 @@ pub struct ParticipantReport {
     pub tables: Vec<(Table, u64)>,
     /// The selected problems, in key order.
     pub problems: Vec<(Table, String, Problem)>,
-    /// Whether the size limit excluded problems.
+    /// Whether the size limit excluded problems or notices.
     pub more_problems: bool,
+    /// The selected notices.
+    #[serde(default, with = "json_only")]
+    pub notices: Vec<Notice>,
 }
 
 /// The sum of a participant's extensions.
@@ -122,7 +147,9 @@ pub(super) struct Served {
     tables: Vec<(Table, u64)>,
     details: Details,
     problems: BTreeMap<(Table, String), Problem>,
-    /// The estimated memory use of `problems`.
+    /// Each notice with its estimated memory use.
+    notices: BTreeMap<NoticeKey, (Notice, usize)>,
+    /// The estimated memory use of `problems` and `notices`.
     bytes: usize,
 }
 
@@ -155,7 +182,19 @@ impl Served {
             };
             self.bytes -= replaced.map_or(0, |old| problem_bytes(key, &old));
         }
-        changed || !extension.problems.is_empty()
+        for notice in &extension.ended_notices {
+            self.bytes -= self.notices.remove(&notice.key()).map_or(0, |(_, bytes)| bytes);
+        }
+        for notice in &extension.notices {
+            let bytes = notice_bytes(notice);
+            self.bytes += bytes;
+            self.bytes -=
+                self.notices.insert(notice.key(), (notice.clone(), bytes)).map_or(0, |(_, old)| old);
+        }
+        changed
+            || !extension.problems.is_empty()
+            || !extension.notices.is_empty()
+            || !extension.ended_notices.is_empty()
     }
 
     fn problems(&self, table: Table, prefix: String) -> impl Iterator<Item = (&String, &Problem)> {
@@ -164,20 +203,21 @@ impl Served {
             .map(|((_, key), problem)| (key, problem))
     }
 
-    fn notices<'a>(&'a self, topic: Topic<'_>) -> impl Iterator<Item = Notice<'a>> + use<'a> {
-        let table = topic.table();
-        self.problems(table, topic.prefix())
-            .filter_map(move |(key, problem)| Notice::decode(table, key, &problem.reason))
+    fn notices<'a>(
+        &'a self,
+        topic: Topic,
+        service: Option<&'a str>,
+    ) -> impl Iterator<Item = &'a (Notice, usize)> {
+        let from = self.notices.range(NoticeKey::first(topic, service)..);
+        from.take_while(move |(key, _)| key.is_in(topic, service)).map(|(_, notice)| notice)
     }
 
     /// Returns the notice that is of the same kind as `like`, and has the same subject.
-    fn find(&self, like: &Notice<'_>) -> Option<Notice<'_>> {
-        if self.problems.is_empty() {
+    fn find(&self, like: impl FnOnce() -> Notice) -> Option<&Notice> {
+        if self.notices.is_empty() {
             return None;
         }
-        let like = like.encode();
-        let ((table, key), problem) = self.problems.get_key_value(&(like.table, like.key))?;
-        Notice::decode(*table, key, &problem.reason)
+        self.notices.get(&like().key()).map(|(notice, _)| notice)
     }
 
     /// Returns the reason of the first problem of this kind that concerns the barrier.
@@ -196,26 +236,26 @@ impl Entry {
         self.served.as_ref().map_or(&NONE, |served| &served.details)
     }
 
-    fn notices<'a>(&'a self, topic: Topic<'_>) -> impl Iterator<Item = Notice<'a>> + use<'a> {
-        self.served.as_ref().map(|served| served.notices(topic)).into_iter().flatten()
+    fn notices<'a>(&'a self, topic: Topic, service: Option<&'a str>) -> impl Iterator<Item = &'a Notice> {
+        self.served.iter().flat_map(move |served| served.notices(topic, service)).map(|(notice, _)| notice)
     }
 
     /// Iterates over the ids of the instances to which it gives less traffic.
     pub(super) fn noted(&self) -> impl Iterator<Item = &str> {
-        self.notices(Topic::Traffic).filter_map(|notice| match notice {
-            Notice::LessTraffic { id, .. } => Some(id),
+        self.notices(Topic::Traffic, None).filter_map(|notice| match notice {
+            Notice::LessTraffic { id, .. } => Some(id.as_str()),
             _ => None,
         })
     }
 
     /// Returns why it gives an instance less traffic.
     pub(super) fn note(&self, record: &Record) -> Option<&str> {
-        let like = Notice::LessTraffic {
-            service: record.service().as_str(),
-            id: record.spec.id.as_str(),
-            reason: "",
+        let like = || Notice::LessTraffic {
+            service: record.service().to_string(),
+            id: record.spec.id.to_string(),
+            reason: String::new(),
         };
-        match self.served.as_ref()?.find(&like)? {
+        match self.served.as_ref()?.find(like)? {
             Notice::LessTraffic { reason, .. } => Some(reason),
             _ => None,
         }
@@ -223,37 +263,37 @@ impl Entry {
 
     /// Returns its count of the refused requests of `service`, or `None` until it has reported.
     pub(super) fn refused(&self, service: &str) -> Option<u64> {
-        match self.served.as_ref()?.find(&Notice::Refused { service, count: 0 }) {
-            Some(Notice::Refused { count, .. }) => Some(count),
+        match self.served.as_ref()?.find(|| Notice::Refused { service: service.to_owned(), count: 0 }) {
+            Some(Notice::Refused { count, .. }) => Some(*count),
             _ => Some(0),
         }
     }
 
     /// Whether it forwards TCP connections to `service`. It says so only during a deploy.
     pub(super) fn forwards_tcp(&self, service: &str) -> bool {
-        self.served.as_ref().is_some_and(|served| served.find(&Notice::TcpDeploy { service }).is_some())
+        self.notices(Topic::TcpDeploys, Some(service)).next().is_some()
     }
 
     /// Iterates over the expired instances that it serves, of one service or of all.
     pub(super) fn expired<'a>(
         &'a self,
-        service: Option<&str>,
-    ) -> impl Iterator<Item = ExpiredInstance> + use<'a> {
-        self.notices(service.map_or(Topic::Traffic, Topic::TrafficOf)).filter_map(|notice| match notice {
-            Notice::Expired(instance) => Some(instance),
+        service: Option<&'a str>,
+    ) -> impl Iterator<Item = ExpiredInstance> + 'a {
+        self.notices(Topic::Traffic, service).filter_map(|notice| match notice {
+            Notice::Expired(instance) => Some(instance.clone()),
             _ => None,
         })
     }
 
-    fn supporting(&self, feature: &str) -> Option<&Served> {
-        self.served.as_ref().filter(|served| served.features.iter().any(|known| known == feature))
+    fn follows_feed(&self) -> bool {
+        self.served.as_ref().is_some_and(|served| served.features.iter().any(|name| name == FEED_FEATURE))
     }
 
     fn part(&self, barrier: &TableBarrier, now: Instant) -> Part {
-        let TableBarrier { table, revision, feature, .. } = barrier;
-        let part = match self.supporting(feature) {
+        let TableBarrier { table, revision, .. } = barrier;
+        let part = match &self.served {
             None if self.report.is_none() => Part::Waiting(Reason::NoReport.describe(self, 0, now)),
-            None => Part::Failed(too_old(feature)),
+            None => Part::Failed(format!("does not report on the {table}")),
             Some(served) => match served.tables.iter().find(|(followed, _)| followed == table) {
                 None => Part::None,
                 Some((_, at)) if at < revision => {
@@ -277,7 +317,7 @@ impl Entry {
     }
 
     fn named(&self, id: &str, reason: String) -> Unconfirmed {
-        Unconfirmed { id: id.to_owned(), name: self.participant.name.clone(), reason }
+        Unconfirmed { id: id.to_owned(), name: self.participant.name.clone(), reason, cause: Cause::Unknown }
     }
 }
 
@@ -347,18 +387,26 @@ impl Tracker {
         TableVerdict { verdict, failed }
     }
 
-    /// Returns the balancers that have reported without `feature`, and are not lost.
-    pub fn lacking(&self, feature: &str) -> Vec<Unconfirmed> {
-        let lacks = |entry: &Entry| {
-            let counts = entry.is_balancer() && entry.state != State::Lost && entry.report.is_some();
-            counts && entry.supporting(feature).is_none()
+    /// Returns the name of a connected balancer that does not follow the feed, as those of 0.1.6 do not.
+    pub fn outdated_balancer(&self) -> Option<&str> {
+        let is_outdated = |entry: &&Entry| {
+            entry.is_balancer()
+                && entry.state == State::Connected
+                && entry.report.is_some()
+                && !entry.follows_feed()
         };
-        let lacking = self.entries.iter().filter(|(_, entry)| lacks(entry));
-        lacking.map(|(id, entry)| entry.named(id, too_old(feature))).collect()
+        self.entries.values().find(is_outdated).map(|entry| entry.participant.name.as_str())
     }
 
-    /// Lists the participants in id order, each with its problems in `table` whose keys start with `prefix`.
-    pub fn reports(&self, table: Option<Table>, prefix: &str, now: Instant) -> Vec<ParticipantReport> {
+    /// Lists the participants in id order, each with its problems in `table` whose keys start with `prefix`, and
+    /// the `notices`.
+    pub fn reports(
+        &self,
+        table: Option<Table>,
+        prefix: &str,
+        notices: Option<&NoticeFilter>,
+        now: Instant,
+    ) -> Vec<ParticipantReport> {
         let share = LISTED_BYTES_MAX / self.entries.values().filter(|it| it.served.is_some()).count().max(1);
         let none = Served::default();
         let report = |(status, entry): (ParticipantStatus, &Entry)| {
@@ -372,8 +420,16 @@ impl Tracker {
             });
             let problems =
                 listed.map(|(table, key, problem)| (table, key.clone(), problem.clone())).collect();
+            let selected =
+                notices.iter().flat_map(|filter| served.notices(filter.topic, filter.service.as_deref()));
+            let listed = selected.take_while(|(_, size)| {
+                bytes += size;
+                bytes <= share
+            });
+            let notices = listed.map(|(notice, _)| notice.clone()).collect();
             ParticipantReport {
                 status,
+                notices,
                 reported: entry.report.is_some(),
                 features: served.features.clone(),
                 listeners: served.listeners.clone(),
@@ -385,18 +441,21 @@ impl Tracker {
         self.participants(now).into_iter().zip(self.entries.values()).map(report).collect()
     }
 
-    /// Problems have the same memory limit as obstacles, and count separately.
+    /// Problems and notices have the same memory limit as obstacles, and count separately.
     fn has_room_for_problems(&self, ack: &Acknowledgement, extension: &Extension) -> bool {
         let added = extension.problems.iter();
         let added: usize = added.filter_map(|(_, key, new)| Some(problem_bytes(key, new.as_ref()?))).sum();
+        let added = added + extension.notices.iter().map(notice_bytes).sum::<usize>();
         let kept = self.entries.iter().filter(|(id, _)| ack.base_seq != 0 || **id != ack.id);
         let kept = kept.filter_map(|(_, entry)| entry.served.as_ref()).map(|served| served.bytes);
         added == 0 || added + kept.sum::<usize>() <= OBSTACLE_BYTES_MAX
     }
 }
 
-fn too_old(feature: &str) -> String {
-    format!("does not support {feature}: upgrade it")
+fn notice_bytes(notice: &Notice) -> usize {
+    /// A map entry, its key and their allocations.
+    const OVERHEAD: usize = 300;
+    OVERHEAD + notice.encode().len()
 }
 
 fn problem_bytes(key: &str, problem: &Problem) -> usize {

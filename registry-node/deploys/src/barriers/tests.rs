@@ -77,8 +77,12 @@ impl Leader {
 
     fn ack_because(&mut self, participant: &str, not_ready: &[&str], reason: &str) {
         self.seq += 1;
-        let obstacle =
-            |name: &&str| (id(name), Obstacle { kind: ObstacleKind::NotReady, reason: reason.into() });
+        let obstacle = |name: &&str| {
+            (
+                id(name),
+                Obstacle { kind: ObstacleKind::NotReady, reason: reason.into(), cause: Cause::FailedCheck },
+            )
+        };
         let ack = Acknowledgement {
             id: participant.into(),
             revision: self.catalog.revision(),
@@ -217,7 +221,10 @@ fn updates_apply_only_in_order() {
     let ready = Barrier::Ready { id: id("a"), reg_rev: None, reachable_only: false };
     let ack =
         |seq, base_seq| Acknowledgement { id: "p".into(), revision: 3, seq, base_seq, ..Default::default() };
-    let obstacles = vec![(id("a"), Obstacle { kind: ObstacleKind::NotReady, reason: "503".into() })];
+    let obstacles = vec![(
+        id("a"),
+        Obstacle { kind: ObstacleKind::NotReady, reason: "503".into(), cause: Cause::BadStatus },
+    )];
     assert_eq!(leader.send(&ack(1, 0)), Receipt::NotJoined);
     leader.join("p");
     assert_eq!(leader.send(&Acknowledgement { obstacles, ..ack(3, 0) }), Receipt::Accepted);

@@ -6,11 +6,14 @@ use std::{
 };
 
 use failpoints::Bug;
-use flux_records::released_texts::{Lag, MinDrainLeft};
+use flux_records::{Cause, json_only};
 use registry_catalog::{Catalog, Health, InstanceId, Refusal, ServiceName, Spec, Status};
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, Failure, ObstacleKind, State, Tracker};
+use super::{Entry, Failure, Obstacle, ObstacleKind, State, Tracker};
+
+/// Describes a participant whose state the leader does not know.
+pub const NO_REPORT: &str = "has not reported to the current leader yet";
 
 /// A condition that a client waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -83,6 +86,12 @@ pub struct Verdict {
     pub lost: Vec<Unconfirmed>,
     /// Facts that limit what the result means.
     pub warnings: Vec<String>,
+    /// The seconds that are left of the service's least drain time.
+    #[serde(default, with = "json_only")]
+    pub min_drain_left_s: u32,
+    /// The names of the stopped balancers, which a drain passes over.
+    #[serde(default, with = "json_only")]
+    pub stopped: Vec<String>,
 }
 
 impl Verdict {
@@ -101,6 +110,9 @@ pub struct Unconfirmed {
     pub name: String,
     /// Why it has not confirmed.
     pub reason: String,
+    /// The same for programs.
+    #[serde(default, with = "json_only")]
+    pub cause: Cause,
 }
 
 /// Why a participant has not confirmed.
@@ -108,17 +120,31 @@ pub(super) enum Reason<'a> {
     Silent,
     NoReport,
     Behind(u64),
+    Obstacle(&'a Obstacle),
     Described(&'a str),
 }
 
 impl Reason<'_> {
-    /// `needed` is the catalog revision that the participant must apply.
+    /// `needed` is the catalog revision that the participant must apply. Programs that were compiled with the SDK of 0.1.6 read
+    /// these sentences.
     pub(super) fn describe(&self, entry: &Entry, needed: u64, now: Instant) -> String {
         match self {
-            Reason::Silent => Lag::Unreachable { seconds: entry.silence(now).as_secs() }.to_string(),
-            Reason::NoReport => Lag::NoReport.to_string(),
-            Reason::Behind(applied) => Lag::Behind { applied: *applied, needed }.to_string(),
+            Reason::Silent => format!("unreachable for {} s", entry.silence(now).as_secs()),
+            Reason::NoReport => NO_REPORT.to_owned(),
+            Reason::Behind(0) => "has no catalog of this cluster yet".to_owned(),
+            Reason::Behind(applied) => format!("has applied revision {applied}, not yet {needed}"),
+            Reason::Obstacle(obstacle) => obstacle.reason.clone(),
             Reason::Described(reason) => (*reason).to_owned(),
+        }
+    }
+
+    pub(super) fn cause(&self) -> Cause {
+        match self {
+            Reason::Silent => Cause::Unreachable,
+            Reason::NoReport => Cause::NoReport,
+            Reason::Behind(_) => Cause::Behind,
+            Reason::Obstacle(obstacle) => obstacle.cause,
+            Reason::Described(_) => Cause::Unknown,
         }
     }
 }
@@ -183,11 +209,14 @@ impl Goal {
         Goal { settings_of: Some(service.clone()), ..self }
     }
 
-    /// Describes what is left of the least drain time, if anything.
+    /// Returns what is left of the least drain time in seconds, rounded up.
+    fn min_drain_left_s(&self) -> u32 {
+        self.min_drain_left.as_nanos().div_ceil(1_000_000_000) as u32
+    }
+
+    /// Describes what is left of the least drain time, if anything. The API documents the words.
     pub(super) fn describe_min_drain(&self) -> Option<String> {
-        let left = self.min_drain_left;
-        let seconds = left.as_secs() + u64::from(left.subsec_nanos() > 0);
-        (seconds > 0).then(|| MinDrainLeft { seconds }.to_string())
+        (!self.min_drain_left.is_zero()).then(|| format!("{} s left", self.min_drain_left_s()))
     }
 
     pub(super) fn concerns(&self, entry: &Entry) -> bool {
@@ -239,7 +268,7 @@ impl Goal {
             return Some(Reason::Behind(applied));
         }
         let (id, _) = self.instance.as_ref()?;
-        report.obstacle(id, obstacle?).map(Reason::Described)
+        report.obstacle(id, obstacle?).map(Reason::Obstacle)
     }
 
     pub(super) fn describe(&self, reason: &Reason<'_>, entry: &Entry, now: Instant) -> String {
@@ -248,8 +277,10 @@ impl Goal {
             Reason::Behind(applied) if self.kind == BarrierKind::Settings => {
                 format!("has applied settings revision {applied}, not yet {needed}")
             }
-            Reason::Described("") if self.kind == BarrierKind::Ready => "not in rotation".to_owned(),
-            Reason::Described("") => "still in use".to_owned(),
+            Reason::Obstacle(obstacle) if obstacle.reason.is_empty() => match obstacle.kind {
+                ObstacleKind::NotReady => "not in rotation".to_owned(),
+                ObstacleKind::InUse => "still in use".to_owned(),
+            },
             _ => reason.describe(entry, needed, now),
         }
     }
@@ -266,7 +297,11 @@ impl Tracker {
 
     /// Returns the state of the barrier, with a reason for each participant that has not confirmed.
     pub fn verdict(&self, goal: &Goal, now: Instant) -> Verdict {
-        let mut verdict = Verdict { holds: self.holds(goal), ..Verdict::default() };
+        let mut verdict = Verdict {
+            holds: self.holds(goal),
+            min_drain_left_s: goal.min_drain_left_s(),
+            ..Verdict::default()
+        };
         for (id, entry) in self.entries.iter().filter(|(_, entry)| goal.concerns(entry)) {
             let Some(reason) = goal.missing(entry) else {
                 verdict.confirmed += 1;
@@ -274,17 +309,24 @@ impl Tracker {
             };
             let list = if goal.waits_for(entry) { &mut verdict.unconfirmed } else { &mut verdict.lost };
             let (id, name) = (id.clone(), entry.participant.name.clone());
-            list.push(Unconfirmed { id, name, reason: goal.describe(&reason, entry, now) });
+            list.push(Unconfirmed {
+                id,
+                name,
+                reason: goal.describe(&reason, entry, now),
+                cause: reason.cause(),
+            });
         }
         let unattended = verdict.confirmed == 0 && verdict.unconfirmed.is_empty();
         verdict.warnings.extend(self.warning(goal, unattended, !verdict.lost.is_empty()).map(str::to_owned));
         if goal.kind != BarrierKind::Ready {
             verdict.warnings.extend(self.stopped_warnings());
+            verdict.stopped.clone_from(&self.stopped);
         }
         if let Some(reason) = goal.describe_min_drain() {
-            verdict
-                .unconfirmed
-                .insert(0, Unconfirmed { id: String::new(), name: "minDrain".to_owned(), reason });
+            verdict.unconfirmed.insert(
+                0,
+                Unconfirmed { id: String::new(), name: "minDrain".to_owned(), reason, cause: Cause::Unknown },
+            );
         }
         verdict
     }

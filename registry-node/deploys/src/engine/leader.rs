@@ -29,10 +29,6 @@ use crate::{
     traffic::Recent,
 };
 
-/// The feature that a balancer reports if it counts requests and runs trials.
-pub const FEATURE: &str = "deploys";
-/// The feature of a balancer that asks a version on standby for assets.
-const STANDBY_FEATURE: &str = "standby";
 /// The maximum number of services whose last failure keeps its output.
 const OUTPUTS_MAX: usize = 1_000;
 /// A longer gap between two calls means that the leader could not listen. The rest of it does not count as time.
@@ -266,7 +262,7 @@ impl Engine {
         let mut rows = before.clone();
         let id = rows.request(self.fleet((catalog, tracker), service), request, cause)?;
         if rows.versions.latest > before.versions.latest
-            && let Some(reason) = unfit(tracker, &rows)
+            && let Some(reason) = unfit(tracker, &rows).or_else(|| outdated(tracker, &rows))
         {
             return Err(reason);
         }
@@ -388,18 +384,15 @@ fn unfit(tracker: &Tracker, rows: &ServiceDeploys) -> Option<String> {
     {
         return None;
     }
-    if let Some((balancer, version)) = tracker.route_to_version(service) {
-        return Some(format!(
-            "a route of balancer {balancer} names version {version} of {service}, so shares do not apply to it: remove \
-             the version from the route"
-        ));
-    }
-    if deploy.plan.standby_ms > 0
-        && let Some(old) = tracker.lacking(STANDBY_FEATURE).first()
-    {
-        return Some(format!("balancer {} is too old for --standby: upgrade it", old.name));
-    }
-    // A return to an earlier version needs only shares, which older balancers follow.
-    let old = tracker.lacking(FEATURE).into_iter().next().filter(|_| deploy.undoes == 0)?;
-    Some(format!("balancer {} is too old to take part in deploys: upgrade it", old.name))
+    let (balancer, version) = tracker.route_to_version(service)?;
+    Some(format!(
+        "a route of balancer {balancer} names version {version} of {service}, so shares do not apply to it: remove the \
+         version from the route"
+    ))
+}
+
+/// Returns why the new deploy of `rows` must wait for the end of an upgrade, if it must. A rollback never does.
+fn outdated(tracker: &Tracker, rows: &ServiceDeploys) -> Option<String> {
+    let balancer = rows.running().filter(|deploy| deploy.undoes == 0).and(tracker.outdated_balancer())?;
+    Some(format!("balancer {balancer} is too old to take part in deploys: upgrade it"))
 }

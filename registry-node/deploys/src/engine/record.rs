@@ -329,6 +329,9 @@ pub struct Deploy {
         skip_serializing_if = "json_only::is_default"
     )]
     pub refused: u64,
+    /// The hosts that stopped reporting during the deploy, and that a note names.
+    #[serde(default, deserialize_with = "json_only::deserialize", skip_serializing_if = "Vec::is_empty")]
+    pub vanished: Vec<String>,
 }
 
 impl Deploy {
@@ -399,15 +402,23 @@ impl Deploy {
             self.notes.push(text);
         }
     }
+
+    pub(super) fn note_vanished(&mut self, host: &str) {
+        if self.vanished.len() < LIST_MAX && self.vanished.iter().all(|known| known != host) {
+            self.vanished.push(host.to_owned());
+            self.note(format!("{host} vanished, and was not waited for"));
+        }
+    }
 }
 
 /// Like [`encode`], and shortens the deploy's lists if the row would be too long.
 pub(super) fn encode_deploy(mut deploy: Deploy) -> Vec<u8> {
     loop {
         let row = encode(&deploy);
-        let Deploy { hosts, to_stop, notes, .. } = &mut deploy;
+        let Deploy { hosts, to_stop, notes, vanished, .. } = &mut deploy;
         if row.len() <= ROW_BYTES_MAX
-            || (hosts.pop().is_none() && to_stop.pop().or_else(|| notes.pop()).is_none())
+            || (hosts.pop().is_none()
+                && to_stop.pop().or_else(|| vanished.pop()).or_else(|| notes.pop()).is_none())
         {
             return row;
         }

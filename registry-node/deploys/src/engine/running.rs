@@ -114,6 +114,8 @@ pub(super) struct RunningDeploy {
     explained: Duration,
     /// Notes for the next transition.
     notes: Vec<String>,
+    /// The hosts that have vanished since the last transition.
+    vanished: Vec<String>,
 }
 
 impl RunningDeploy {
@@ -149,8 +151,8 @@ impl RunningDeploy {
         let has_trial = deploy.kind == DeployKind::Version || deploy.is_renewal();
         let mut hosts = Vec::<HostStatus>::new();
         if has_trial {
-            let vanished = self.evidence.update(deploy, view.hosts, samples, view.now);
-            vanished.into_iter().for_each(|note| self.note(note));
+            self.vanished.extend(self.evidence.update(deploy, view.hosts, samples, view.now));
+            self.vanished.truncate(LIST_MAX);
             hosts.extend(view.hosts.values().map(|host| host.status(deploy)));
         }
         for (name, _) in view.fleet.missing().into_iter().take(HOSTS_SHOWN_MAX) {
@@ -198,6 +200,7 @@ impl RunningDeploy {
             self.evidence.whole().close_stage(deploy);
             deploy.refused += self.refusals.in_stage;
             self.notes.iter().for_each(|note| deploy.note(note.clone()));
+            self.vanished.iter().for_each(|host| deploy.note_vanished(host));
         }
     }
 

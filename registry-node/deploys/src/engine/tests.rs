@@ -14,7 +14,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use flux_records::{EncodedNotice, supervision::Profile};
+use flux_records::{Cause, Notice, participant::FEED_FEATURE, supervision::Profile};
 use registry_catalog::{
     Catalog, Command, InstanceId, Outcome, Proposal, Provenance, ServiceName, Spec, Status, Traffic,
     tables::Table,
@@ -22,7 +22,7 @@ use registry_catalog::{
 
 use super::*;
 use crate::{
-    barriers::{Acknowledgement, Extension, Obstacle, ObstacleKind, Problem, ProblemKind, Tracker},
+    barriers::{Acknowledgement, Extension, Obstacle, ObstacleKind, Tracker},
     traffic::{Counts, Sample, Tally},
 };
 
@@ -48,7 +48,7 @@ struct World {
     not_ready: BTreeMap<String, &'static str>,
     applies_settings: bool,
     is_connected: bool,
-    notices: Vec<EncodedNotice>,
+    notices: Vec<Notice>,
     samples: Vec<Sample>,
     is_quiet: bool,
 }
@@ -98,7 +98,7 @@ impl World {
             status: Status::Up,
             events: Vec::new(),
             was_paused: false,
-            features: vec![FEATURE.to_owned(), "pauses".to_owned()],
+            features: vec![FEED_FEATURE.to_owned()],
             selectors: vec![("web".to_owned(), String::new())],
             not_ready: BTreeMap::new(),
             applies_settings: true,
@@ -290,7 +290,11 @@ impl World {
     }
 
     fn acknowledge(&mut self) {
-        let obstacle = |reason: &str| Obstacle { kind: ObstacleKind::NotReady, reason: reason.to_owned() };
+        let obstacle = |reason: &str| {
+            let cause =
+                if reason.starts_with("health check") { Cause::FailedCheck } else { Cause::Unchecked };
+            Obstacle { kind: ObstacleKind::NotReady, reason: reason.to_owned(), cause }
+        };
         let ack = Acknowledgement {
             id: "lb".into(),
             revision: self.catalog.revision(),
@@ -301,12 +305,13 @@ impl World {
             ..Acknowledgement::default()
         };
         let tables = vec![(Table::Pauses, self.catalog.table(Table::Pauses).revision())];
-        let notice = |EncodedNotice { table, key, text }| {
-            (table, key, Some(Problem { kind: ProblemKind::Notice, reason: text }))
-        };
-        let problems = self.notices.iter().cloned().map(notice).collect();
         let (extension, catalog, now) = (
-            Extension { features: self.features.clone(), tables, problems, ..Extension::default() },
+            Extension {
+                features: self.features.clone(),
+                tables,
+                notices: self.notices.clone(),
+                ..Extension::default()
+            },
             &self.catalog,
             self.now,
         );

@@ -195,6 +195,8 @@ pub(super) fn bind(served: &mut Served) {
     served.rest::<v1::ReportRequest, v1::ReportResponse, _>(&calls::TABLES_REPORT, tables::report, Reads::All);
     served.grpc::<v1::RestoreRowsRequest, v1::RestoreRowsResponse, _>(&calls::TABLES_RESTORE_ROWS, tables::restore_rows);
     served.rest::<v1::RestoreRowsRequest, v1::RestoreRowsResponse, _>(&calls::TABLES_RESTORE_ROWS, tables::restore_rows, Reads::All);
+    served.custom_grpc(&calls::TABLES_SYNC, tables::sync_over_grpc);
+    served.custom_rest(&calls::TABLES_SYNC, tables::sync_over_rest);
     served.grpc::<v1::WaitTableRequest, v1::WaitTableResponse, _>(&calls::TABLES_WAIT_TABLE, tables::wait_table);
     served.rest::<v1::WaitTableRequest, v1::WaitTableResponse, _>(&calls::TABLES_WAIT_TABLE, tables::wait_table, Reads::All);
     served.grpc::<v1::WriteRowsRequest, v1::WriteRowsResponse, _>(&calls::TABLES_WRITE_ROWS, tables::write_rows);

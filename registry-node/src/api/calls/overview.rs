@@ -86,7 +86,7 @@ pub async fn move_leader(
     Ok(pb::MoveLeaderResponse { header: Some(header(&answer.header)) })
 }
 
-fn rotation(Rotation { id, name, state, reason }: Rotation) -> pb::Rotation {
+fn rotation(Rotation { id, name, state, reason, cause }: Rotation) -> pb::Rotation {
     use pb::rotation::State;
     let state = match state {
         RotationState::InRotation => State::InRotation,
@@ -98,7 +98,7 @@ fn rotation(Rotation { id, name, state, reason }: Rotation) -> pb::Rotation {
         RotationState::Behind => State::Behind,
         RotationState::Unknown => State::Unknown,
     };
-    pb::Rotation { id, name, state: state.into(), reason }
+    pb::Rotation { id, name, state: state.into(), reason, cause: cause.name().to_owned() }
 }
 
 fn summary(summary: RotationSummary) -> pb::RotationSummary {

@@ -58,7 +58,7 @@ pub async fn set_routes(
     };
     let routes = registry.run_blocking(validate).await??;
     // Balancers report the routes of their files and of tags as notices.
-    let other_sources = flux_records::Topic::RoutesOf(service.as_str()).prefix();
+    let other_sources = listing::other_sources(Some(&service));
     let request = RoutesRequest { service, routes, add, share_host, allow_public, add_removed, dry_run };
     let answer = registry.set_routes(request, caller).await?;
     let mut response = pb::SetRoutesResponse::default();
@@ -68,14 +68,14 @@ pub async fn set_routes(
     response.warnings = [answer.value.skipped.clone(), answer.value.warnings].concat();
     response.skipped = answer.value.skipped;
     // The change has been made, so a failure here must not fail the call.
-    if !clear_routes && let Ok(reports) = registry.reports(Some(Table::Routes), &other_sources).await {
+    if !clear_routes && let Ok(reports) = registry.reports(None, "", Some(other_sources)).await {
         // At a boot, the supervisors may come before the balancer, whose settings are then unknown.
         let awaits_balancer = !reports.value.iter().any(listing::is_present)
             && Box::pin(registry.absent_balancers()).await.is_ok_and(|absent| !absent.value.is_empty());
         if !awaits_balancer {
             response.warnings.extend(listing::warnings(&reports.value));
         }
-        if answer.value.is_public && reports.value.iter().any(|report| !report.problems.is_empty()) {
+        if answer.value.is_public && reports.value.iter().any(|report| !report.notices.is_empty()) {
             let warning = "the service also has routes in tags or in a balancer's file; a policy there does not \
                            protect its stored routes";
             response.warnings.push(warning.to_owned());
@@ -98,7 +98,8 @@ pub async fn list_routes(
         limit: limit + 1,
     };
     let Answer { header: read, value: mut rows } = client.registry.routes(query.clone()).await?;
-    let reports = client.registry.reports(Some(Table::Routes), &query.prefix()).await?.value;
+    let other_sources = Some(listing::other_sources(query.service.as_ref()));
+    let reports = client.registry.reports(Some(Table::Routes), &query.prefix(), other_sources).await?.value;
     let mut response = pb::ListRoutesResponse { header: Some(header(&read)), ..Default::default() };
     if rows.len() > limit {
         rows.truncate(limit);

@@ -71,10 +71,15 @@ pub async fn list_settings(
     let mut response = pb::ListSettingsResponse::default();
     (response.history, response.history_lost) = (client.registry.history_position(), history_lost);
     response.header = Some(header(&answer.header));
-    response.settings =
-        answer.value.settings.iter().map(|(service, of)| entry(service, of, &answer.value)).collect();
+    response.settings = entries(&answer.value);
     response.settings_revision = answer.value.revision;
     Ok(response)
+}
+
+pub(super) fn entries(
+    all: &Revised<Vec<(ServiceName, registry_catalog::Settings)>>,
+) -> Vec<pb::SettingsEntry> {
+    all.settings.iter().map(|(service, of)| entry(service, of, all)).collect()
 }
 
 fn entry<T>(service: &ServiceName, of: &registry_catalog::Settings, read: &Revised<T>) -> pb::SettingsEntry {

@@ -1,14 +1,17 @@
 //! The `Tables` service.
 
 mod convert;
+mod sync;
 
 use std::time::Duration;
 
+use flux_records::{Notice, Topic};
 use proto::{backup::KEYS_TABLE, registry::v1 as pb};
 use registry_catalog::tables::{RowWrite, Table, WRITES_MAX};
 use registry_core::registry::{Answer, Error, RowsRequest};
-use registry_deploys::barriers::TableBarrier;
+use registry_deploys::barriers::{NoticeFilter, Problem, ProblemKind, TableBarrier};
 
+pub use self::sync::{over_grpc as sync_over_grpc, over_rest as sync_over_rest};
 use super::client::Client;
 use crate::api::convert::{
     barriers::{acknowledgement, deadline, receipt, unconfirmed, verdict},
@@ -87,11 +90,9 @@ pub async fn wait_table(
     client: Client,
 ) -> Result<pb::WaitTableResponse, Error> {
     let table: Table = request.table.parse()?;
-    let feature = if request.feature.is_empty() { request.table } else { request.feature };
-    convert::check_features("feature", std::slice::from_ref(&feature))?;
     convert::check_keys(&request.keys)?;
     let (revision, keys, strict) = (request.table_revision, request.keys, request.strict);
-    let barrier = TableBarrier { table, revision, feature, keys, strict };
+    let barrier = TableBarrier { table, revision, feature: request.table, keys, strict };
     let wait = client.registry.wait_table(barrier, deadline(request.deadline_ms)?);
     let answer = client.until_shutdown(Box::pin(wait)).await?;
     let mut response = pb::WaitTableResponse {
@@ -109,7 +110,7 @@ pub async fn report(mut request: pb::ReportRequest, client: Client) -> Result<pb
     let cluster_id = std::mem::take(&mut base.cluster_id);
     let histories = convert::histories(&mut request)?;
     let is_plain =
-        request.features.is_empty() && !(histories.catalog.is_empty() && histories.earlier.is_empty());
+        request.features.is_empty() && !(histories.feed.is_empty() && histories.earlier.is_empty());
     let extension =
         Some(convert::extension(request, &client.registry.header().cluster_id)?).filter(|_| !is_plain);
     let answer =
@@ -125,7 +126,23 @@ pub async fn list_reports(
 ) -> Result<pb::ListReportsResponse, Error> {
     let table = Some(&request.table).filter(|name| !name.is_empty()).map(|name| name.parse()).transpose()?;
     convert::check_keys(std::slice::from_ref(&request.prefix))?;
-    let answer = client.registry.reports(table, &request.prefix).await?;
+    convert::check_keys(std::slice::from_ref(&request.service))?;
+    let topic = match request.topic.as_str() {
+        // The SDK of 0.1.6 asks for this table in a drain, to learn how long the requests may take.
+        "" => (table == Some(Table::Placements)).then_some(Topic::Drains),
+        name => Some(name.parse().map_err(|_| invalid("topic", "is not a topic of notices"))?),
+    };
+    let service = Some(request.service).filter(|name| !name.is_empty());
+    let notices = topic.map(|topic| NoticeFilter { topic, service });
+    let mut answer = client.registry.reports(table, &request.prefix, notices).await?;
+    for report in answer.value.iter_mut().filter(|_| request.topic.is_empty()) {
+        for notice in std::mem::take(&mut report.notices) {
+            if let Notice::ResponseTimeout { service, timeout_ms } = notice {
+                let problem = Problem { kind: ProblemKind::Notice, reason: timeout_ms.to_string() };
+                report.problems.push((Table::Placements, format!("{service}\tresponse-timeout"), problem));
+            }
+        }
+    }
     Ok(pb::ListReportsResponse {
         header: Some(header(&answer.header)),
         reports: answer.value.into_iter().map(|it| convert::report(it, &answer.header)).collect(),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use flux_records::Cause;
 use proto::registry::v1::{self as pb, barrier_response::Outcome};
 use registry_catalog::{InstanceId, Invalid, NAME_BYTES_MAX, check_name};
 use registry_core::registry::{Answer, Drained, Error, WAIT_MAX};
@@ -69,7 +70,7 @@ fn selectors(list: pb::Selectors) -> Result<Selectors, Error> {
 }
 
 fn obstacle(obstacle: pb::Obstacle) -> Result<(InstanceId, Obstacle), Error> {
-    let pb::Obstacle { instance_id: id, kind, reason } = obstacle;
+    let pb::Obstacle { instance_id: id, kind, reason, cause } = obstacle;
     let id = instance_id("obstacles.instance_id", id)?;
     let kind = match pb::obstacle::Kind::try_from(kind) {
         Ok(pb::obstacle::Kind::NotReady) => ObstacleKind::NotReady,
@@ -80,7 +81,7 @@ fn obstacle(obstacle: pb::Obstacle) -> Result<(InstanceId, Obstacle), Error> {
         let why = format!("of {id:?} has {} bytes; at most {NAME_BYTES_MAX} are allowed", reason.len());
         return Err(invalid("obstacles.reason", why));
     }
-    Ok((id, Obstacle { kind, reason }))
+    Ok((id, Obstacle { kind, reason, cause: Cause::named(&cause) }))
 }
 
 fn instance_id(field: &'static str, id: String) -> Result<InstanceId, Invalid> {
@@ -124,7 +125,7 @@ pub fn participant(status: ParticipantStatus, leader_revision: u64) -> pb::Parti
 
 /// Builds the response to a barrier.
 pub fn verdict(answer: Answer<Verdict>) -> pb::BarrierResponse {
-    let Verdict { holds, confirmed, unconfirmed, lost, warnings } = answer.value;
+    let Verdict { holds, confirmed, unconfirmed, lost, warnings, min_drain_left_s, stopped } = answer.value;
     pb::BarrierResponse {
         header: Some(header(&answer.header)),
         outcome: if holds { Outcome::Confirmed } else { Outcome::TimedOut }.into(),
@@ -133,12 +134,20 @@ pub fn verdict(answer: Answer<Verdict>) -> pb::BarrierResponse {
         lost: self::unconfirmed(lost),
         warnings,
         budget: None,
+        min_drain_left_s,
+        stopped,
     }
 }
 
 /// Converts the participants that have not confirmed a barrier.
 pub fn unconfirmed(list: Vec<Unconfirmed>) -> Vec<pb::Unconfirmed> {
-    list.into_iter().map(|Unconfirmed { id, name, reason }| pb::Unconfirmed { id, name, reason }).collect()
+    let convert = |Unconfirmed { id, name, reason, cause }| pb::Unconfirmed {
+        id,
+        name,
+        reason,
+        cause: cause.name().to_owned(),
+    };
+    list.into_iter().map(convert).collect()
 }
 
 /// Builds the response to a drain.

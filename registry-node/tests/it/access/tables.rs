@@ -1,6 +1,6 @@
 //! Who may read and write the rows of tables.
 
-use flux::tables::{Problem, ProblemKind, Table};
+use flux_records::{Notice, Topic};
 use serde_json::json;
 
 use super::{ROOT, Secured, assert_denied};
@@ -80,19 +80,15 @@ async fn reader_of_a_service_sees_what_a_balancer_keeps_for_it() {
     let (balancer, web) =
         (client(ROOT).participate("edge", None), client(&secured.token("web", &["read:web"]).await));
     balancer.report(|report| {
-        report.support("internal");
-        for key in ["kept-internal/web", "kept-routes/pay", "kept-routes/web"] {
-            let notice = Problem { kind: ProblemKind::Notice, reason: "lost".to_owned() };
-            report.set_problem(Table::Claims, key, Some(notice));
-        }
+        report.add_notice(Notice::KeptInternal { service: "web".to_owned() });
+        report.add_notice(Notice::KeptInternal { service: "pay".to_owned() });
     });
     super::eventually("the reader sees the notices of its service", async || {
-        let reports = web.reports(Some(Table::Claims), "").await.expect("a list");
+        let reports = web.reports_on(Topic::Protection, None).await.expect("a list");
         reports
             .iter()
-            .flat_map(|it| &it.problems)
-            .map(|it| &*it.key)
-            .eq(["kept-internal/web", "kept-routes/web"])
+            .flat_map(flux::tables::notices)
+            .eq([Notice::KeptInternal { service: "web".to_owned() }])
     })
     .await;
 }

@@ -48,7 +48,7 @@ impl Reported {
             };
         }
         let text = |(id, obstacle): (&String, &Obstacle)| match obstacle {
-            Obstacle::NotReady(reason) => format!("{id} not ready: {reason}"),
+            Obstacle::NotReady(_, reason) => format!("{id} not ready: {reason}"),
             Obstacle::InUse(reason) => format!("{id} in use: {reason}"),
         };
         self.obstacles.iter().map(text).collect::<Vec<_>>().join("; ")

@@ -7,8 +7,7 @@ import { hostCell, test } from "../hosts.js";
 /** No interface has this address. */
 const ADDRESS = "127.0.0.200";
 
-const notice = (held, canTake, obstacle = null) =>
-  `${held} ${canTake} ${JSON.stringify({ obstacle, isCutOff: obstacle === "cutOff", network: "cluster", visitorsAddress: null })}`;
+const notice = (isHeld, canTake, obstacle = null) => ({ isHeld, canTake, guard: { obstacle, isCutOff: obstacle === "cutOff" } });
 const state = (page, host) => hostCell(page, host, "Floating address");
 
 test("a real balancer's address that no host holds has a banner on every page", async ({ page, hosts }) => {

@@ -29,7 +29,7 @@ test("a route that nothing serves has a banner on every page, until an instance 
 test("the banners ask only for what the token may read", async ({ page, hosts }) => {
   for (const service of ["shop", "payroll"]) await addRoutes(hosts, service, `${service}.example.com`);
   const asked = [];
-  page.on("request", (request) => /\/v1\/(unserved-routes|reports\?table=claims)/.test(request.url()) && asked.push(request.url()));
+  page.on("request", (request) => /\/v1\/(unserved-routes|reports\?topic=floatingAddresses)/.test(request.url()) && asked.push(request.url()));
 
   await hosts.signIn(page, "keys", "kv-read");
   await expect(page.getByRole("heading", { level: 1 })).toHaveText("Keys");

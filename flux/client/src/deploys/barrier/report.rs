@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use flux_records::released_texts::MinDrainLeft;
+use flux_records::Cause;
 use proto::registry::v1 as wire;
 use serde::Serialize;
 
@@ -29,9 +29,14 @@ pub struct BarrierReport {
     /// The number of calls, streams and busy TCP connections that the balancers have cut to end a drain. A warning names it too.
     #[serde(skip)]
     pub cut: u32,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub stopped: Vec<String>,
     /// What is left of the deadline for the requests of the participant that has applied a drain last.
     #[serde(skip)]
     pub(crate) time_left: Duration,
+    #[serde(skip)]
+    pub(crate) min_drain_left: Duration,
 }
 
 /// Whether a barrier holds.
@@ -57,6 +62,9 @@ pub struct Unconfirmed {
     pub name: String,
     /// For example "health check got 503" or "2 requests in flight".
     pub reason: String,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub cause: Cause,
 }
 
 /// The disruption budget that holds back a drain.
@@ -77,10 +85,7 @@ impl BarrierReport {
 
     /// Returns how much longer the drain waits for the service's `min_drain`, in whole seconds, if it does.
     pub fn min_drain_left(&self) -> Option<Duration> {
-        let entry = self.unconfirmed.first().filter(|entry| entry.id.is_empty())?;
-        // Callers add this to an instant, which a larger number could overflow.
-        let seconds = u32::try_from(MinDrainLeft::parse(&entry.reason)?.seconds).ok()?;
-        Some(Duration::from_secs(seconds.into()))
+        Some(self.min_drain_left).filter(|left| !left.is_zero())
     }
 }
 
@@ -92,11 +97,7 @@ impl From<wire::BarrierResponse> for BarrierReport {
             Outcome::BudgetNotMet => BarrierOutcome::BudgetNotMet,
             Outcome::TimedOut | Outcome::Unspecified => BarrierOutcome::TimedOut,
         };
-        let convert = |list: Vec<wire::Unconfirmed>| {
-            list.into_iter()
-                .map(|wire::Unconfirmed { id, name, reason }| Unconfirmed { id, name, reason })
-                .collect()
-        };
+        let convert = |list: Vec<wire::Unconfirmed>| list.into_iter().map(Unconfirmed::from).collect();
         BarrierReport {
             outcome,
             confirmed: response.confirmed,
@@ -105,8 +106,16 @@ impl From<wire::BarrierResponse> for BarrierReport {
             warnings: response.warnings,
             budget: response.budget.map(|wire::Budget { min_ready, ready }| Budget { min_ready, ready }),
             cut: 0,
+            stopped: response.stopped,
             time_left: Duration::ZERO,
+            min_drain_left: Duration::from_secs(response.min_drain_left_s.into()),
         }
+    }
+}
+
+impl From<wire::Unconfirmed> for Unconfirmed {
+    fn from(wire::Unconfirmed { id, name, reason, cause }: wire::Unconfirmed) -> Unconfirmed {
+        Unconfirmed { id, name, reason, cause: Cause::named(&cause) }
     }
 }
 

@@ -3,15 +3,13 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 
-use flux_records::Table;
 use serde::{Deserialize, Serialize};
 
 use super::Participant;
 use crate::nodes::home::{Cluster, Home};
 use crate::nodes::leader_hint::Node;
-use crate::nodes::positions::{Delivery, Feed};
 
-/// The cluster and the history positions of the state that a balancer saves.
+/// The cluster and the history position of the state that a balancer saves.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Following {
@@ -19,9 +17,8 @@ pub struct Following {
     /// The URLs of the members that were not among the configured addresses.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub members: Vec<Arc<str>>,
-    catalog: String,
-    settings: String,
-    routes: String,
+    #[serde(rename = "catalog")]
+    history: String,
 }
 
 impl Following {
@@ -34,17 +31,9 @@ impl Following {
 /// These are not part of the stable API.
 #[doc(hidden)]
 impl Participant {
-    /// Returns what [`Participant::resume`] needs in the next process.
-    pub fn following(&self) -> Following {
-        let history = |feed| self.dispatcher.positions.get(feed).last.history;
-        let members = self.learned_members();
-        Following {
-            cluster: self.dispatcher.home.cluster(),
-            members,
-            catalog: self.shared.report().received.last.history.clone(),
-            settings: history(Feed::Settings),
-            routes: history(Feed::Table(Table::Routes)),
-        }
+    /// Returns what [`Participant::resume`] needs in the next process, if that has the state of the position `history`.
+    pub fn following(&self, history: String) -> Following {
+        Following { cluster: self.dispatcher.home.cluster(), members: self.learned_members(), history }
     }
 
     /// Returns the current value of [`Following::members`].
@@ -52,26 +41,13 @@ impl Participant {
         self.dispatcher.nodes().learned().iter().map(|node| Arc::clone(&node.rest)).collect()
     }
 
-    /// Stays with the cluster of an earlier process, and checks its positions. Call it before the client's tasks first run.
-    pub fn resume(&self, Following { cluster, members, catalog, settings, routes }: Following) {
-        let (home, positions) = (&self.dispatcher.home, &self.dispatcher.positions);
-        if cluster.is_some_and(|cluster| home.resume(&cluster)) {
+    /// Stays with the cluster of an earlier process, and makes the feed start no earlier than that process's state. Call it
+    /// before the client's tasks first run.
+    pub fn resume(&self, Following { cluster, members, history }: Following) {
+        if cluster.is_some_and(|cluster| self.dispatcher.home.resume(&cluster)) {
             self.dispatcher.nodes().learn(members.iter().filter_map(|url| Node::from_urls(url, url)));
         }
-        positions.add_earlier(&catalog);
-        for (feed, history) in [(Feed::Settings, settings), (Feed::Table(Table::Routes), routes)] {
-            positions.deliver(feed, Delivery { history, ..Delivery::default() });
-        }
-    }
-
-    /// Returns whether the last update of `feed` has replaced a history that the registry no longer has.
-    pub fn has_lost_history(&self, feed: Feed) -> bool {
-        self.dispatcher.positions.get(feed).last.history_lost
-    }
-
-    /// Returns the revision that the catalog had when the last update of `table` was read.
-    pub fn catalog_revision_at(&self, table: Table) -> u64 {
-        self.dispatcher.positions.get(Feed::Table(table)).last.catalog_revision
+        self.shared.report().saved_history = history;
     }
 
     /// Returns a view of the other clusters that the client meets.

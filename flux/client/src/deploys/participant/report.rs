@@ -4,14 +4,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use flux_records::calls::{SELECTIVE_BYTES_MAX, SELECTIVE_ROUTES_MAX, SELECTIVE_TARGETS_MAX};
-use flux_records::{Notice, Topic};
+use flux_records::participant::FEED_FEATURE;
+use flux_records::{Cause, Notice, NoticeKey, Topic};
 use proto::registry::v1 as wire;
 use wire::obstacle::Kind;
 
 use super::attempts::{AttemptCounts, AttemptTarget, Outbox};
+use super::notices::Notices;
 use super::tables::TablesReport;
-use crate::deploys::tables::{Position, Problem, Table, notice_as_problem};
-use crate::nodes::positions::{Delivery, Feed, Held, Positions};
+use crate::deploys::tables::{self, Problem, Table};
+use crate::instances::watch::feed::Position;
+use crate::nodes::positions::Positions;
 
 #[cfg(test)]
 mod tests;
@@ -33,39 +36,30 @@ type Selection<'a> = (Option<&'a str>, Option<&'a str>);
 
 /// What a participant has applied, and the instances for which it cannot confirm a barrier yet.
 ///
-/// Only exceptions are listed. As of the revision, every other instance counts as in rotation if it is up, and as
-/// having no requests if it is not. So set the revision in the same call to
+/// Only exceptions are listed. As of the position, every other instance counts as in rotation if it is up, and as
+/// having no requests if it is not. So set the position in the same call to
 /// [`Participant::report`](crate::Participant::report) as the exceptions that it brings.
 #[derive(Debug, Default)]
 pub struct Report {
-    cluster_id: String,
-    /// The last update that the watch has received from that cluster.
-    pub(super) received: Held,
-    revision: u64,
-    settings_revision: u64,
-    /// The history positions of those two revisions.
-    history: String,
-    settings_history: String,
+    position: Position,
+    /// The history position of the state that an earlier process has saved.
+    pub(crate) saved_history: String,
     pub(super) positions: Arc<Positions>,
     /// At startup every instance has one, and a hash table would keep that size.
-    obstacles: BTreeMap<String, (Kind, String)>,
+    obstacles: BTreeMap<String, (Kind, Cause, String)>,
     /// The instances whose obstacle has not been sent since it changed.
     changed: BTreeSet<String>,
-    revision_changed: bool,
+    position_changed: bool,
     selectors: Option<wire::Selectors>,
     selectors_changed: bool,
     pub(super) tables: TablesReport,
+    notices: Notices,
     pub(super) attempts: Outbox,
 }
 
 /// These are not part of the stable API.
 #[doc(hidden)]
 impl Report {
-    /// Declares a feature, without which a barrier that needs it fails. The methods below need at least one.
-    pub fn support(&mut self, feature: &str) {
-        self.tables.support(feature);
-    }
-
     /// Sets the scheme and port of each listener, from which the registry builds the addresses of services.
     pub fn set_listeners<'a>(&mut self, listeners: impl IntoIterator<Item = (&'a str, u16)>) {
         /// The registry's limit.
@@ -84,11 +78,11 @@ impl Report {
         self.tables.unfollow(table);
     }
 
-    /// Sets the revision of a table that is served everywhere in this process.
-    pub fn set_table_position(&mut self, position: &Position) {
+    /// Sets the revision that this process serves of a table that is not in the feed.
+    pub fn set_table_position(&mut self, position: &tables::Position) {
         self.tables.set_position(position);
         let history = self.tables.histories.entry(position.table).or_default();
-        self.positions.get(Feed::Table(position.table)).label(position.revision, history);
+        self.positions.get(position.table).label(position.revision, history);
     }
 
     /// Sets or ends the problem of one row.
@@ -102,9 +96,22 @@ impl Report {
     }
 
     /// Replaces all notices of a topic.
-    pub fn set_notices<'a>(&mut self, topic: Topic<'_>, notices: impl IntoIterator<Item = Notice<'a>>) {
-        let problems = notices.into_iter().map(|notice| notice_as_problem(&notice));
-        self.tables.set_problems_below(topic.table(), &topic.prefix(), problems);
+    pub fn set_notices(&mut self, topic: Topic, notices: impl IntoIterator<Item = Notice>) {
+        if !self.tables.is_retired {
+            self.notices.replace(topic, notices);
+        }
+    }
+
+    /// Adds a notice, or replaces the one with its key.
+    pub fn add_notice(&mut self, notice: Notice) {
+        if !self.tables.is_retired {
+            self.notices.add(notice);
+        }
+    }
+
+    /// Ends a notice.
+    pub fn remove_notice(&mut self, key: &NoticeKey) {
+        self.notices.remove(key);
     }
 
     /// Adds to the counts for the leader, and sends them without delay.
@@ -157,9 +164,10 @@ impl Report {
     /// Declares that this process takes no new requests. From now on it reports only those that it still has.
     pub fn retire(&mut self) {
         self.set_selectors([]);
-        let not_ready = self.obstacles.extract_if(.., |_, (kind, _)| *kind == Kind::NotReady);
+        let not_ready = self.obstacles.extract_if(.., |_, (kind, ..)| *kind == Kind::NotReady);
         self.changed.extend(not_ready.map(|(id, _)| id));
         self.tables.retire();
+        self.notices.clear();
     }
 
     /// Sends an acknowledgement without waiting for the next periodic one.
@@ -169,19 +177,23 @@ impl Report {
 }
 
 impl Report {
-    /// Sets the catalog revision that has been applied everywhere in this process.
-    pub fn set_revision(&mut self, revision: u64) {
-        // A higher revision is a late report about the cluster or the history that the watch followed before.
-        if revision <= self.received.last.revision {
-            self.received.label(revision, &mut self.history);
-            self.revision_changed |= std::mem::replace(&mut self.revision, revision) != revision;
+    /// Sets the position of the feed that has been applied everywhere in this process.
+    pub fn set_position(&mut self, position: &Position) {
+        let revisions = |of: &Position| (of.revision, of.settings_revision);
+        // The history position moves with every write. The next routine acknowledgement has it.
+        self.position_changed |= revisions(&self.position) != revisions(position)
+            || self.position.cluster_id != position.cluster_id;
+        self.position.clone_from(position);
+        let tables = [(Table::Routes, position.routes_revision), (Table::Pauses, position.pauses_revision)];
+        for (table, revision) in tables {
+            if self.tables.follows(table) {
+                self.tables.set_position(&tables::Position {
+                    table,
+                    cluster_id: position.cluster_id.clone(),
+                    revision,
+                });
+            }
         }
-    }
-
-    /// Sets the settings revision that has been applied everywhere in this process.
-    pub fn set_settings_revision(&mut self, revision: u64) {
-        self.positions.get(Feed::Settings).label(revision, &mut self.settings_history);
-        self.revision_changed |= std::mem::replace(&mut self.settings_revision, revision) != revision;
     }
 
     /// Sets the services and versions that this participant's routes select. `None` selects all. The registry uses them
@@ -206,16 +218,16 @@ impl Report {
     }
 
     /// Reports that an instance is up but not in rotation, which blocks its ready barrier.
-    pub fn not_ready(&mut self, id: impl AsRef<str>, reason: impl AsRef<str>) {
+    pub fn not_ready(&mut self, id: impl AsRef<str>, cause: Cause, reason: impl AsRef<str>) {
         if self.tables.is_retired {
             return self.clear(id);
         }
-        self.set(id.as_ref(), Kind::NotReady, reason.as_ref());
+        self.set(id.as_ref(), Kind::NotReady, cause, reason.as_ref());
     }
 
     /// Reports that an instance is not up but has or may still get requests, which blocks its drained barrier.
     pub fn in_use(&mut self, id: impl AsRef<str>, reason: impl AsRef<str>) {
-        self.set(id.as_ref(), Kind::InUse, reason.as_ref());
+        self.set(id.as_ref(), Kind::InUse, Cause::Unknown, reason.as_ref());
     }
 
     /// Removes the exception for an instance, if there is one.
@@ -230,44 +242,26 @@ impl Report {
         self.changed.extend(std::mem::take(&mut self.obstacles).into_keys());
     }
 
-    fn set(&mut self, id: &str, kind: Kind, reason: &str) {
+    fn set(&mut self, id: &str, kind: Kind, cause: Cause, reason: &str) {
         let reason = &reason[..reason.floor_char_boundary(REASON_BYTES_MAX)];
-        if self
-            .obstacles
-            .get(id)
-            .is_none_or(|(old_kind, old_reason)| *old_kind != kind || old_reason != reason)
-        {
-            self.obstacles.insert(id.to_owned(), (kind, reason.to_owned()));
+        if self.obstacles.get(id).is_none_or(|old| (old.0, old.1, old.2.as_str()) != (kind, cause, reason)) {
+            self.obstacles.insert(id.to_owned(), (kind, cause, reason.to_owned()));
             self.changed.insert(id.to_owned());
         }
     }
 
-    /// Records the position of the watch. Revisions of different clusters are not comparable.
-    pub(crate) fn receive(&mut self, cluster_id: &str, delivery: Delivery) {
-        if self.cluster_id != cluster_id {
-            cluster_id.clone_into(&mut self.cluster_id);
-            (self.revision, self.revision_changed) = (0, true);
-        }
-        self.received.advance(delivery, &self.positions);
-    }
-
-    /// Adds the history positions to the extension of an acknowledgement. They need one even without features.
-    pub(super) fn add_histories(&self, extension: &mut Option<wire::ReportRequest>) {
-        let earlier = self.positions.earlier();
-        if extension.is_some() || !self.history.is_empty() || !earlier.is_empty() {
-            let request = extension.get_or_insert_default();
-            (request.history, request.settings_history) =
-                (self.history.clone(), self.settings_history.clone());
-            request.earlier_histories = earlier;
-        }
+    /// Tells the registry of a position that it lacks, which is evidence of a rollback.
+    pub(crate) fn add_lost_history(&mut self, history: &str) {
+        self.positions.add_earlier(history);
     }
 
     /// Returns whether anything has changed since the last call to [`Report::take`].
     pub(super) fn has_changes(&self) -> bool {
-        self.revision_changed
+        self.position_changed
             || self.selectors_changed
             || !self.changed.is_empty()
             || self.tables.has_changes()
+            || self.notices.has_changes()
             || self.attempts.is_due
     }
 
@@ -276,12 +270,23 @@ impl Report {
         self.changed = self.obstacles.keys().cloned().collect();
         self.selectors_changed = self.selectors.is_some();
         self.tables.resend_all();
+        self.notices.resend_all();
     }
 
     /// Returns the next changes to send. Only the call that completes the changes carries the revisions.
-    pub(super) fn take(&mut self) -> wire::AcknowledgeRequest {
+    pub(super) fn take(&mut self) -> wire::ReportRequest {
+        let mut request = self.tables.take();
+        self.notices.take(&mut request);
+        request.acknowledgement = Some(self.take_acknowledgement());
+        request.features.push(FEED_FEATURE.to_owned());
+        request.history.clone_from(&self.position.history);
+        request.earlier_histories = self.positions.earlier();
+        request
+    }
+
+    fn take_acknowledgement(&mut self) -> wire::AcknowledgeRequest {
         let mut request =
-            wire::AcknowledgeRequest { cluster_id: self.cluster_id.clone(), ..Default::default() };
+            wire::AcknowledgeRequest { cluster_id: self.position.cluster_id.clone(), ..Default::default() };
         let mut room = INSTANCES_PER_CALL;
         if std::mem::take(&mut self.selectors_changed) {
             // The selectors may take half of the call.
@@ -289,17 +294,19 @@ impl Report {
         }
         for id in std::iter::from_fn(|| self.changed.pop_first()).take(room) {
             match self.obstacles.get(&id) {
-                Some((kind, reason)) => request.obstacles.push(wire::Obstacle {
+                Some((kind, cause, reason)) => request.obstacles.push(wire::Obstacle {
                     instance_id: id,
                     kind: (*kind).into(),
                     reason: reason.clone(),
+                    cause: cause.name().to_owned(),
                 }),
                 None => request.cleared.push(id),
             }
         }
         if self.changed.is_empty() {
-            (request.revision, request.settings_revision) = (self.revision, self.settings_revision);
-            self.revision_changed = false;
+            (request.revision, request.settings_revision) =
+                (self.position.revision, self.position.settings_revision);
+            self.position_changed = false;
         }
         request
     }

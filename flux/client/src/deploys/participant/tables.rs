@@ -1,4 +1,4 @@
-//! The features, table revisions and problems that a participant reports, and their division into calls. Does no I/O.
+//! The table revisions and problems that a participant reports, and their division into calls. Does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,6 @@ const REASON_BYTES_MAX: usize = 512;
 /// The part of a [`Report`](super::Report) that is about tables.
 #[derive(Debug, Default)]
 pub(super) struct TablesReport {
-    features: BTreeSet<String>,
     pub(super) listeners: Vec<String>,
     pub(super) is_closing: bool,
     pub(super) selective_routes: Vec<wire::SelectiveRoute>,
@@ -35,13 +34,13 @@ pub(super) struct TablesReport {
 }
 
 impl TablesReport {
-    pub(super) fn support(&mut self, feature: &str) {
-        self.is_due |= self.features.insert(feature.to_owned());
-    }
-
     pub(super) fn follow(&mut self, table: Table) {
         self.is_due |= !self.positions.contains_key(&table);
         self.positions.entry(table).or_default();
+    }
+
+    pub(super) fn follows(&self, table: Table) -> bool {
+        self.positions.contains_key(&table)
     }
 
     pub(super) fn unfollow(&mut self, table: Table) {
@@ -79,18 +78,8 @@ impl TablesReport {
         table: Table,
         problems: impl IntoIterator<Item = (String, Problem)>,
     ) {
-        self.set_problems_below(table, "", problems);
-    }
-
-    /// Replaces the problems of a table whose keys start with `prefix`.
-    pub(super) fn set_problems_below(
-        &mut self,
-        table: Table,
-        prefix: &str,
-        problems: impl IntoIterator<Item = (String, Problem)>,
-    ) {
-        let later = self.problems.range((table, prefix.to_owned())..).map(|(key, _)| key);
-        let known = later.take_while(|(of, key)| *of == table && key.starts_with(prefix));
+        let later = self.problems.range((table, String::new())..).map(|(key, _)| key);
+        let known = later.take_while(|(of, _)| *of == table);
         let mut ended: BTreeSet<String> = known.map(|(_, key)| key.clone()).collect();
         for (key, problem) in problems {
             ended.remove(clip_key(&key));
@@ -108,12 +97,9 @@ impl TablesReport {
         self.changed = self.problems.keys().cloned().collect();
     }
 
-    /// Returns the next changes to send, or `None` for a participant without features. Only the call that completes the
-    /// changes carries the revisions.
-    pub(super) fn take(&mut self) -> Option<wire::ReportRequest> {
-        let mut request =
-            wire::ReportRequest { features: self.features.iter().cloned().collect(), ..Default::default() };
-        request.listeners.clone_from(&self.listeners);
+    /// Returns the next changes to send. Only the call that completes the changes carries the revisions.
+    pub(super) fn take(&mut self) -> wire::ReportRequest {
+        let mut request = wire::ReportRequest { listeners: self.listeners.clone(), ..Default::default() };
         request.closing = self.is_closing;
         if !self.is_retired {
             request.selective_routes.clone_from(&self.selective_routes);
@@ -125,7 +111,6 @@ impl TablesReport {
                 sent.set_kind(match problem.kind {
                     ProblemKind::Failed => Kind::Failed,
                     ProblemKind::Pending => Kind::Pending,
-                    ProblemKind::Notice => Kind::Notice,
                 });
             }
             (sent.table, sent.key) = (key.0.as_str().to_owned(), key.1);
@@ -140,7 +125,7 @@ impl TablesReport {
             request.tables.push(sent);
         }
         self.is_due = false;
-        (!request.features.is_empty()).then_some(request)
+        request
     }
 }
 
@@ -164,16 +149,15 @@ mod tests {
     #[test]
     fn revision_follows_its_problems_and_only_differences_are_sent() {
         let mut report = TablesReport::default();
-        report.support("routes");
         report.set_position(&Position { table: Table::Routes, cluster_id: "c".to_owned(), revision: 7 });
         report.set_problems(Table::Routes, failing(0..PROBLEMS_PER_CALL + 1));
-        let [first, second] = [(); 2].map(|()| report.take().unwrap());
+        let [first, second] = [(); 2].map(|()| report.take());
         assert_eq!((first.problems.len(), first.tables[0].revision), (PROBLEMS_PER_CALL, 0));
         assert_eq!((second.problems.len(), second.tables[0].revision), (1, 7));
         assert!(!report.has_changes());
 
         report.set_problems(Table::Routes, failing(1..PROBLEMS_PER_CALL + 2));
-        let sent = report.take().unwrap().problems;
+        let sent = report.take().problems;
         let sent: Vec<_> = sent.iter().map(|problem| (&*problem.key, problem.kind())).collect();
         assert_eq!(sent, [("000", Kind::Unspecified), ("151", Kind::Failed)]);
     }

@@ -44,12 +44,6 @@ impl TableBarrier {
         self
     }
 
-    /// Sets the feature that every balancer must support. The default is the table's name.
-    pub fn feature(mut self, feature: impl Into<String>) -> TableBarrier {
-        self.request.feature = feature.into();
-        self
-    }
-
     /// Makes a lost balancer fail the barrier.
     pub fn strict(mut self) -> TableBarrier {
         self.request.strict = true;
@@ -80,8 +74,7 @@ impl TableBarrier {
             self.request.deadline_ms = Some(wait.as_micros().div_ceil(1000) as u32);
             match self.dispatcher.call(self.request.clone()).await {
                 Ok(answer) => {
-                    let convert = |wire::Unconfirmed { id, name, reason }| Unconfirmed { id, name, reason };
-                    let failed: Vec<_> = answer.value.failed.into_iter().map(convert).collect();
+                    let failed: Vec<_> = answer.value.failed.into_iter().map(Unconfirmed::from).collect();
                     let report = BarrierReport::from(answer.value.barrier.unwrap_or_default());
                     last_response = Instant::now();
                     if report.is_confirmed() || !failed.is_empty() || last_response >= end {

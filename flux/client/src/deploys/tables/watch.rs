@@ -17,7 +17,7 @@ use crate::log::debug;
 use crate::nodes::access_failures::AccessFailures;
 use crate::nodes::backoff::retry_pause;
 use crate::nodes::failover::Dispatcher;
-use crate::nodes::positions::{Delivery, Feed, Positions};
+use crate::nodes::positions::{Delivery, Positions};
 
 /// How long a poll waits for a change. It also bounds the time spent on a node that is cut off from the leader.
 const POLL_WAIT_MS: u32 = 2_000;
@@ -77,7 +77,6 @@ impl Reader {
                 history: page.history,
                 is_reset: self.reset,
                 history_lost,
-                catalog_revision: answer.revision,
             };
             if !page.more {
                 let (cluster_id, revision) = (answer.cluster_id, page.table_revision);
@@ -111,7 +110,7 @@ impl TableWatch {
         match self.updates.recv().await {
             Some((update, delivery)) => {
                 if let Some(positions) = &self.positions {
-                    positions.deliver(Feed::Table(update.position.table), delivery);
+                    positions.deliver(update.position.table, delivery);
                 }
                 update
             }
@@ -146,7 +145,7 @@ async fn follow(
     refusal: CancellationToken,
 ) {
     let (table, mut delivered, mut sent) = (reader.table.as_str(), None, Delivery::default());
-    reader.request.history = reader.dispatcher.positions.get(Feed::Table(reader.table)).last.history;
+    reader.request.history = reader.dispatcher.positions.get(reader.table).last.history;
     let (mut access_failures, mut failures) = (AccessFailures::default(), 0u32);
     // A slow receiver delays the next poll, which then covers all changes so far.
     while let Ok(slot) = updates.reserve().await {
@@ -162,7 +161,7 @@ async fn follow(
                     slot.send((update, sent.clone()));
                 } else if reader.request.prefix.is_empty() {
                     let positions = &reader.dispatcher.positions;
-                    positions.refresh(Feed::Table(reader.table), &mut sent, &reader.delivery.history);
+                    positions.refresh(reader.table, &mut sent, &reader.delivery.history);
                 }
                 sleep_until(next).await;
             }

@@ -35,7 +35,8 @@ pub(super) struct Pool {
     has_changed: bool,
     /// `None` before the first catalog.
     revision: Option<u64>,
-    settings_revision: u64,
+    /// The position of the last step of the feed.
+    pub(super) position: crate::instances::watch::feed::Position,
     /// The ids that the report lists as in use.
     reported: BTreeSet<String>,
     rng: fastrand::Rng,
@@ -105,7 +106,7 @@ impl Pool {
         self.revision = Some(*revision);
     }
 
-    pub(super) fn configure(&mut self, revision: u64, settings: ServiceSettings, now: Instant) {
+    pub(super) fn configure(&mut self, settings: ServiceSettings, now: Instant) {
         let before = std::mem::replace(&mut self.versions, Versions::new(settings));
         if !before.shares.is_empty() {
             // No request could reveal a crash of these instances, so they are checked at once.
@@ -116,7 +117,6 @@ impl Pool {
             unused.filter(|it| it.health.verdict == Verdict::Up).for_each(|it| _ = it.health.doubt());
             self.recent_shares = Some((before.shares, now));
         }
-        self.settings_revision = revision;
         self.has_changed = true;
     }
 
@@ -169,8 +169,7 @@ impl Pool {
             }
         }
         ended.iter().for_each(|id| report.clear(id));
-        report.set_revision(self.revision.unwrap_or(0));
-        report.set_settings_revision(self.settings_revision);
+        report.set_position(&self.position);
     }
 
     /// Whether the registry has the instance as up.

@@ -9,8 +9,9 @@ use tokio::time::sleep;
 use super::health::Verdict;
 use super::pool::Check;
 use super::{Shared, check};
+use crate::instances::watch::feed::{Feed, Step};
 use crate::instances::withdrawn::withdrawn;
-use crate::{Client, Settings, Update, Watch};
+use crate::{Client, Update};
 
 /// The longest time until a check that is due or late is noticed.
 const TICK: Duration = Duration::from_millis(100);
@@ -18,40 +19,31 @@ const TICK: Duration = Duration::from_millis(100);
 /// The most health checks that run at once.
 const CHECKS_MAX: usize = 64;
 
-/// How long the first catalog waits for the settings, which name a version on trial.
-const SETTINGS_TIMEOUT: Duration = Duration::from_secs(1);
-
 enum Input {
-    Catalog(Update),
-    Settings(Settings),
+    Step(Box<Step>),
     Checked(Check, Verdict),
     /// Instances that a reset lacked, and that turned out to be drained or deregistered.
     Withdrawn(Vec<String>),
     Time,
 }
 
-pub(super) async fn run(shared: Arc<Shared>, client: Client, mut watch: Watch) {
+pub(super) async fn run(shared: Arc<Shared>, client: Client, mut feed: Feed) {
     // An empty name would follow every service, and put a balancer on the roster.
     if shared.service.is_empty() {
         shared.pool().apply(&Update::Progress { revision: 0 }, Instant::now());
         return shared.participant.leave().await;
     }
-    let mut settings = client.watch_settings();
-    let catalog = watch.next().await;
+    let first = feed.next().await;
     // Only a new caller waits for its grant. One whose token is revoked later keeps its instances.
     if shared.join_denial().is_some() {
         shared.participant.joined().await;
     }
-    let patience = SETTINGS_TIMEOUT.min(client.dispatcher.limit / 2);
-    let first = client.dispatcher.within(patience, settings.next()).await;
-    let mut inputs: Vec<_> =
-        first.map(Input::Settings).into_iter().chain([Input::Catalog(catalog)]).collect();
+    let mut inputs = vec![Input::Step(Box::new(first))];
     let mut task = Task { shared, client, checks: JoinSet::new(), lookups: JoinSet::new() };
     loop {
         task.apply(inputs);
         inputs = vec![tokio::select! {
-            update = watch.next() => Input::Catalog(update),
-            settings = settings.next() => Input::Settings(settings),
+            step = feed.next() => Input::Step(Box::new(step)),
             Some(Ok(input)) = task.checks.join_next() => input,
             Some(Ok(ids)) = task.lookups.join_next() => Input::Withdrawn(ids),
             () = sleep(TICK) => Input::Time,
@@ -73,20 +65,18 @@ impl Task {
         let mut pool = self.shared.pool();
         for input in inputs {
             match input {
-                Input::Catalog(update) => {
-                    pool.apply(&update, now);
-                    if matches!(update, Update::Reset { .. }) {
+                Input::Step(step) => {
+                    let Step { position, instances, settings, .. } = *step;
+                    if let Some(mut all) = settings {
+                        pool.configure(all.services.remove(&self.shared.service).unwrap_or_default(), now);
+                    }
+                    instances.iter().for_each(|update| pool.apply(update, now));
+                    if instances.iter().any(|update| matches!(update, Update::Reset { .. })) {
                         // Dropping the set ends the lookups of an earlier reset.
                         self.lookups = JoinSet::new();
                         self.lookups.spawn(Box::pin(withdrawn(self.client.clone(), pool.expired())));
                     }
-                }
-                Input::Settings(mut all) => {
-                    pool.configure(
-                        all.revision,
-                        all.services.remove(&self.shared.service).unwrap_or_default(),
-                        now,
-                    );
+                    pool.position = position;
                 }
                 Input::Checked(check, result) => pool.checked(&check, result, now),
                 Input::Withdrawn(ids) => ids.iter().for_each(|id| pool.drop_expired(id)),

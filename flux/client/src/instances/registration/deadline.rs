@@ -6,7 +6,7 @@ use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
 use flux_records::{Notice, Topic};
 use proto::registry::v1 as wire;
 
-use crate::deploys::tables::notices;
+use crate::deploys::tables::{notices, notices_request};
 use crate::nodes::failover::Dispatcher;
 use crate::{BarrierOutcome, BarrierReport, Error, Instance};
 
@@ -44,11 +44,10 @@ pub(crate) async fn response_timeout(dispatcher: &Dispatcher, service: &str) -> 
 
 /// Asks the balancers, because the registry does not know the routes in their files.
 async fn timeout_of_routes(dispatcher: &Dispatcher, service: &str) -> Option<Duration> {
-    let request =
-        wire::ListReportsRequest { table: Topic::Drains.table().as_str().to_owned(), ..Default::default() };
+    let request = notices_request(Topic::Drains, Some(service));
     let reports = dispatcher.call(request).await.ok()?.value.reports;
     let timeouts = reports.iter().flat_map(notices).filter_map(|notice| match notice {
-        Notice::ResponseTimeout { service: name, timeout } if name == service => Some(timeout),
+        Notice::ResponseTimeout { timeout_ms, .. } => Some(Duration::from_millis(timeout_ms)),
         _ => None,
     });
     timeouts.max()

@@ -3,12 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use flux_records::released_texts::OWN_DRAIN_REASON;
 use proto::registry::v1 as wire;
 
 use crate::deploys::barrier::Subject;
 use crate::nodes::failover::Dispatcher;
 use crate::{Barrier, BarrierReport, Error, Instance};
+
+/// The reason that the history shows for the drain of an instance by its own registration.
+pub(super) const OWN_DRAIN_REASON: &str = "shutting down";
 
 impl Dispatcher {
     /// Returns a request that ignores `min_ready` and does not wait.

@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::sync::{Arc, Once};
 use std::time::Duration;
 
-use flux_records::released_texts::OWN_DRAIN_REASON;
+use super::retirement::OWN_DRAIN_REASON;
 use proto::registry::v1 as wire;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, sleep_until};

@@ -77,7 +77,7 @@ impl Cursor {
 
     /// Processes one message.
     pub(crate) fn take(&mut self, message: impl Into<WatchMessage>) -> Action {
-        let WatchMessage { response, history } = message.into();
+        let WatchMessage { response, history, .. } = message.into();
         let action = self.advance(response, history.history_lost);
         if let Action::Deliver(_) = action {
             self.history = history.history;
@@ -136,7 +136,7 @@ impl Cursor {
         Action::Deliver(Update::Events { revision: self.revision, events: fresh })
     }
 
-    fn progress(&mut self, revision: u64) -> Action {
+    pub(super) fn progress(&mut self, revision: u64) -> Action {
         if revision < self.revision {
             return Action::Skip;
         }

@@ -343,17 +343,15 @@ fn watch_task() -> (WatchTask, mpsc::Receiver<Update>) {
         last_heard: Instant::now(),
     };
     let watch_task = WatchTask {
-        kind: "client",
         dispatcher: Arc::new(dispatcher),
         service: String::new(),
         cursor: Cursor::default(),
-        updates,
+        consumer: Consumer::Watch(updates),
         status: watch::Sender::new(status),
         last_leaderless_move: None,
         tried: Vec::new(),
         latency: Arc::default(),
         node: None,
-        participant: None,
         bearer: Bearer::default(),
         access_error: watch::Sender::new(None),
         access_failures: AccessFailures::default(),

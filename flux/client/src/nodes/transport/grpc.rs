@@ -90,6 +90,23 @@ impl Grpc {
         }
     }
 
+    /// Opens a participant's feed.
+    pub(crate) async fn sync(
+        &self,
+        node: &Node,
+        bearer: &Bearer,
+        request: wire::SyncRequest,
+    ) -> Result<impl Stream<Item = Result<WatchMessage, Status>> + use<>, Failure> {
+        let (mut client, path) = self.client(node, bearer, &proto::calls::TABLES_SYNC).await?;
+        let request = tonic::Request::new(request.encode_to_vec());
+        let reply =
+            client.server_streaming(request, path, BytesCodec).await.map_err(|status| failure(&status))?;
+        Ok(reply.into_inner().map(|bytes| match wire::SyncResponse::decode(bytes?) {
+            Ok(message) => Ok(message.into()),
+            Err(error) => Err(Status::internal(error.to_string())),
+        }))
+    }
+
     /// Returns a client that is ready for `call`, and the call's path.
     async fn client(
         &self,
@@ -199,7 +216,10 @@ pub(crate) fn failure(status: &Status) -> Failure {
     let metadata = |key: &str| info.metadata.get(key).map(String::as_str);
     let flag = |key: &str| metadata(key).and_then(|text| text.parse().ok());
     Failure {
-        error: error.retryable(flag("retryable")).no_effect(flag("had_no_effect")),
+        error: error
+            .with_cause(metadata("cause").unwrap_or(""))
+            .retryable(flag("retryable"))
+            .no_effect(flag("had_no_effect")),
         reached: true,
         unknown_call: false,
         leader: Node::from_urls(metadata("leader_grpc").unwrap_or(""), metadata("leader_rest").unwrap_or("")),

@@ -56,6 +56,12 @@ pub(crate) struct Poll {
     history_lost: bool,
 }
 
+/// The body of a long poll of a feed.
+#[derive(Deserialize)]
+struct SyncPoll {
+    messages: Vec<wire::SyncResponse>,
+}
+
 /// An RFC 9457 problem with the registry's extension members. A body without the required ones did not come from the
 /// registry.
 #[derive(Deserialize)]
@@ -65,6 +71,8 @@ struct Problem {
     #[serde(default)]
     detail: String,
     code: String,
+    #[serde(default)]
+    cause: String,
     retryable: bool,
     had_no_effect: bool,
     leader: Option<ProblemLeader>,
@@ -130,20 +138,47 @@ impl Rest {
             .query("min_revision", &open.min_revision)
             .query("wait", &format!("{}s", wait.as_secs()));
         let request = Request { watcher: Some(watcher), ..request };
+        let poll: Poll = self.long_poll(node, bearer, request, wait).await?;
+        let history = wire::WatchHistory { history: poll.history, history_lost: poll.history_lost };
+        let message = |response| WatchMessage { history: history.clone(), ..WatchMessage::from(response) };
+        Ok(poll.updates.into_iter().map(message).collect())
+    }
+
+    /// Returns the messages of the next step of a participant's feed. The node waits up to `wait` for it.
+    pub(crate) async fn sync(
+        &self,
+        node: &Node,
+        bearer: &Bearer,
+        open: &wire::SyncRequest,
+        wait: Duration,
+    ) -> Result<Vec<WatchMessage>, Failure> {
+        let request = Request::new(&calls::TABLES_SYNC, &[])
+            .query("service", &open.service)
+            .query("cluster_id", &open.cluster_id)
+            .query("after_revision", &open.after_revision)
+            .query("min_revision", &open.min_revision)
+            .query("history", &open.history)
+            .query("cursor", &open.cursor)
+            .query("participant", &open.participant)
+            .query("default_pool", &open.default_pool);
+        let poll: SyncPoll = self.long_poll(node, bearer, request, wait).await?;
+        Ok(poll.messages.into_iter().map(WatchMessage::from).collect())
+    }
+
+    async fn long_poll<T: serde::de::DeserializeOwned>(
+        &self,
+        node: &Node,
+        bearer: &Bearer,
+        request: Request,
+        wait: Duration,
+    ) -> Result<T, Failure> {
         let (latency, began) = (self.latencies.of(node), Instant::now());
         let response = with_idle_timeout(&latency, self.open(node, bearer, request)).await;
         let (status, body) =
             read(response.map_err(Failure::no_response)?, &latency).await.map_err(Failure::no_response)?;
         let body = successful(status, &body)?;
         latency.record(began.elapsed(), wait);
-        let poll = from_json::<Poll>(body).map_err(not_a_registry)?;
-        let mut history = wire::WatchHistory::default();
-        (history.history, history.history_lost) = (poll.history, poll.history_lost);
-        Ok(poll
-            .updates
-            .into_iter()
-            .map(|response| WatchMessage { response, history: history.clone() })
-            .collect())
+        from_json(body).map_err(not_a_registry)
     }
 
     /// Opens a backup stream.
@@ -273,6 +308,7 @@ fn parse_error(status: StatusCode, body: &[u8]) -> Failure {
     let leader = problem.leader.unwrap_or_default();
     Failure {
         error: Error::from_registry(&problem.code, code_of(status), message)
+            .with_cause(&problem.cause)
             .retryable(Some(problem.retryable))
             .no_effect(Some(problem.had_no_effect)),
         reached: true,

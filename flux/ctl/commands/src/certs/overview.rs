@@ -3,12 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
-use flux_client::certificates::{
-    ACCOUNT_PREFIX, BalancerReport, Notice, STATUS_PREFIX, Status, Topic, seal_key_of,
-};
-use flux_client::tables::{ProblemKind, Table};
+use flux_client::certificates::{ACCOUNT_PREFIX, BalancerReport, Notice, STATUS_PREFIX, Status, seal_key_of};
+use flux_client::tables::Table;
 use flux_client::{Client, Error};
-use flux_records::released_texts::PendingOrder;
 use flux_session::output::unix_ms;
 use serde::{Serialize, Serializer};
 
@@ -80,7 +77,7 @@ impl Overview {
         let (statuses, accounts, reports) = tokio::try_join!(
             Box::pin(client.read_table(Table::Certificates, STATUS_PREFIX)),
             Box::pin(client.read_table(Table::Certificates, ACCOUNT_PREFIX)),
-            Box::pin(client.certificate_reports(Topic::Certificates)),
+            Box::pin(client.certificate_reports()),
         )?;
         let statuses =
             statuses.rows.into_iter().filter_map(|(key, row)| Some((key, Status::decode(&row?.value))));
@@ -109,17 +106,19 @@ impl Overview {
         let mut used = BTreeSet::from_iter(
             entries.iter().filter(|it| it.state != State::Unused).map(|it| it.name.clone()),
         );
-        for (key, problem) in reports.iter().flat_map(|report| &report.problems) {
-            let (name, state) = match Notice::decode(Table::Certificates, key, &problem.reason) {
-                Some(Notice::ExcludedHost { host, .. }) => (host, State::Excluded),
-                None if key.contains('.') && !key.contains('/') => (key.as_str(), State::Missing),
-                _ => continue,
-            };
+        let missing = reports.iter().flat_map(|report| {
+            let of_hosts = report.problems.iter().filter(|(key, _)| key.contains('.'));
+            of_hosts.map(|(host, problem)| {
+                (host, State::Missing, (!report.is_ordering(host)).then_some(&problem.reason))
+            })
+        });
+        let excluded = reports.iter().flat_map(BalancerReport::notices).filter_map(|notice| match notice {
+            Notice::ExcludedHost { host, reason } => Some((host, State::Excluded, Some(reason))),
+            _ => None,
+        });
+        for (name, state, last_error) in missing.chain(excluded) {
             if used.insert(name.to_owned()) {
-                let last_error = match PendingOrder::parse(&problem.reason) {
-                    Some(_) => None,
-                    None => Some(problem.reason.clone()),
-                };
+                let last_error = last_error.cloned();
                 let expires_ms = file_expiry(name, &reports);
                 let (warning, next_attempt_ms, directory, key) = Default::default();
                 entries.push(Entry {
@@ -149,10 +148,9 @@ fn entry(key: String, status: Status, reports: &[BalancerReport], now_ms: u64) -
     let Status { name, directory, certificate, next_attempt_ms, holder, forced, last_error, warning, .. } =
         status;
     let expires_ms = certificate.map(|certificate| certificate.expires_ms).max(file_expiry(&name, reports));
-    let reported = reports.iter().find_map(|report| {
-        let problem = report.problems.get(&name).filter(|problem| problem.kind != ProblemKind::Pending)?;
-        Some(format!("{}: {}", report.holder.name, problem.reason))
-    });
+    let reported = reports
+        .iter()
+        .find_map(|report| Some(format!("{}: {}", report.holder.name, report.own_failure(&name)?)));
     let overdue = (holder.is_none() && next_attempt_ms + OVERDUE_MS < now_ms)
         .then(|| "no balancer has made the attempt; either none runs, or many names wait for the authority's order limit".to_owned());
     let last_error = reported.or(last_error).or(overdue);

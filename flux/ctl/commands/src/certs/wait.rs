@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use flux_client::BarrierReport;
-use flux_client::certificates::{NEW_ROUTES, STATUS_PREFIX, Status, Topic, is_local};
+use flux_client::certificates::{NEW_ROUTES, STATUS_PREFIX, Status, is_local};
 use flux_client::tables::{Table, TableBarrier};
 use flux_session::{CliError, Session, output};
 use futures_util::future::LocalBoxFuture;
@@ -37,7 +37,7 @@ pub fn await_hosts<'a>(
             confirmed = Some(confirm(session, barrier, began, deadline, failure).await?);
         }
         let Some(report) = confirmed.filter(|report| report.confirmed > 0) else { return Ok(()) };
-        let reports = Box::pin(session.client.certificate_reports(Topic::ExcludedHosts)).await;
+        let reports = Box::pin(session.client.certificate_reports()).await;
         let reports = reports.map_err(|error| CliError::call("cannot wait for the certificates", error))?;
         let exclusion = |host: &String| reports.iter().find_map(|report| report.exclusion(host));
         let excluded = BTreeMap::from_iter(hosts.iter().filter_map(|&host| Some((host, exclusion(host)?))));
@@ -100,7 +100,7 @@ pub(super) async fn await_renewal(
 
 /// Names a balancer that cannot open one of the certificates. It confirms barriers, but serves the previous certificate.
 async fn missing_seal_key(session: &Session<'_>, statuses: &[Status]) -> Result<Option<String>, CliError> {
-    let reports = Box::pin(session.client.certificate_reports(Topic::SealKeys)).await;
+    let reports = Box::pin(session.client.certificate_reports()).await;
     let reports = reports.map_err(|error| CliError::call("cannot wait for the renewal", error))?;
     Ok(reports.iter().find_map(|report| {
         let ids = report.seal_keys()?;

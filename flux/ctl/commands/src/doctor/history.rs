@@ -31,7 +31,11 @@ pub(super) fn judge(cluster: &Observations) -> Vec<Finding> {
 /// Returns no finding if the reports cannot be read.
 pub(super) async fn examine(client: &Client) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for report in client.reports_on(Topic::Balancer).await.unwrap_or_default() {
+    let (clusters, protection) = tokio::join!(
+        client.reports_on(Topic::OtherClusters, None),
+        client.reports_on(Topic::Protection, None)
+    );
+    for report in [clusters, protection].into_iter().flatten().flatten() {
         let name = report.participant.as_ref().map_or("", |balancer| balancer.name.as_str());
         for notice in notices(&report) {
             if let Notice::OtherCluster { address, cluster_id } = notice {
@@ -60,7 +64,7 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
                     ),
                 });
             } else if let Notice::KeptInternal { service } = notice
-                && lacks_internal(client, service).await
+                && lacks_internal(client, &service).await
             {
                 findings.push(Finding {
                     check: "rollback",

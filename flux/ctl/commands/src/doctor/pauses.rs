@@ -15,7 +15,7 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
             && PauseOwner::of(row) != PauseOwner::Deploy
     };
     let paused = table.rows.into_iter().filter_map(|(service, row)| is_left(&row?.value).then_some(service));
-    let reports = Box::pin(client.reports_on(Topic::Traffic)).await.unwrap_or_default();
+    let reports = Box::pin(client.reports_on(Topic::Traffic, None)).await.unwrap_or_default();
     let finding = |name: String| {
         let mut all = reports.iter().flat_map(notices);
         let (severity, result) =

@@ -13,11 +13,11 @@ const REMEDY: &str = "compare `policies` in their balancer.yaml and the users in
 
 /// Returns no finding if the reports cannot be read. The check of the routes names a policy that a balancer lacks.
 pub(super) async fn examine(client: &Client) -> Vec<Finding> {
-    let Ok(reports) = client.reports_on(Topic::Policies).await else {
+    let Ok(reports) = client.reports_on(Topic::Policies, None).await else {
         return Vec::new();
     };
     // The names of the balancers, by policy and by its digest.
-    let mut policies: BTreeMap<&str, BTreeMap<&str, Vec<&str>>> = BTreeMap::new();
+    let mut policies: BTreeMap<String, BTreeMap<String, Vec<&str>>> = BTreeMap::new();
     for report in &reports {
         let Some(balancer) = &report.participant else { continue };
         for notice in notices(report) {
@@ -25,7 +25,7 @@ pub(super) async fn examine(client: &Client) -> Vec<Finding> {
             policies.entry(name).or_default().entry(digest).or_default().push(&balancer.name);
         }
     }
-    let finding = |(name, variants): (&str, BTreeMap<&str, Vec<&str>>)| {
+    let finding = |(name, variants): (String, BTreeMap<String, Vec<&str>>)| {
         let groups: Vec<String> = variants.values().map(|names| names.join(", ")).collect();
         let message = format!("the policy {name} admits other clients at {}", groups.join(" than at "));
         Finding {

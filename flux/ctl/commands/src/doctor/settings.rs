@@ -18,11 +18,11 @@ const REMEDY: &str = "unless that is intended, make the key equal in /etc/flux/b
 /// Returns no finding if the reports cannot be read.
 pub(super) async fn examine(session: &Session<'_>) -> Vec<Finding> {
     let (Ok(hosts), Ok(reports)) =
-        tokio::join!(fetch_brief(session), Box::pin(session.client.reports_on(Topic::Settings)))
+        tokio::join!(fetch_brief(session), Box::pin(session.client.reports_on(Topic::Settings, None)))
     else {
         return Vec::new();
     };
-    let mut digests: BTreeMap<&str, BTreeMap<&str, &str>> = BTreeMap::new();
+    let mut digests: BTreeMap<&str, BTreeMap<String, String>> = BTreeMap::new();
     for report in &reports {
         let Some(balancer) = report.participant.as_ref().filter(|it| it.state() == State::Connected) else {
             continue;
@@ -33,8 +33,8 @@ pub(super) async fn examine(session: &Session<'_>) -> Vec<Finding> {
             digests.entry(&balancer.name).or_default().insert(key, digest);
         }
     }
-    let finding = |key: &&str| {
-        let mut variants: BTreeMap<Option<&&str>, Vec<&str>> = BTreeMap::new();
+    let finding = |key: &String| {
+        let mut variants: BTreeMap<Option<&String>, Vec<&str>> = BTreeMap::new();
         for (host, own) in &digests {
             variants.entry(own.get(key)).or_default().push(host);
         }

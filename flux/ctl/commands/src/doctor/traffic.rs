@@ -38,7 +38,7 @@ pub(super) fn judge(traffic: &Traffic, notes: &Notes) -> Vec<Finding> {
 /// Returns a problem for each service whose requests a balancer keeps refusing, and none if the reports cannot be read.
 pub(super) async fn examine_overloads(client: &Client) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for report in client.reports_on(Topic::Traffic).await.unwrap_or_default() {
+    for report in client.reports_on(Topic::Traffic, None).await.unwrap_or_default() {
         let Some(balancer) = report.participant.as_ref().filter(|it| it.state() == State::Connected) else {
             continue;
         };

@@ -6,7 +6,7 @@ use clap::Args;
 use flux_client::{Code, Error};
 use flux_input::command;
 use flux_input::shell;
-use flux_records::released_texts::RouteRefusal;
+use flux_records::route_refusal::{HOST_TAKEN, LIFTS_POLICY};
 use flux_routes::spec::Buffering;
 use flux_routes::{Shorthand, StoredRoute};
 
@@ -114,14 +114,12 @@ fn is_none(text: &str) -> bool {
 
 /// Returns whether the registry has refused a route because its host belongs to another service.
 pub fn is_host_taken(error: &Error) -> bool {
-    error.code() == Code::Precondition
-        && matches!(RouteRefusal::parse(&error.to_string()), Some(RouteRefusal::HostTaken { .. }))
+    error.refusal_cause() == HOST_TAKEN
 }
 
 /// Describes the failure to change routes. `share` is the command line that would share a host.
 pub fn refused(service: &str, error: Error, share: &str) -> CliError {
-    let lifts_policy =
-        matches!(RouteRefusal::parse(&error.to_string()), Some(RouteRefusal::LiftsPolicy { .. }));
+    let lifts_policy = error.refusal_cause() == LIFTS_POLICY;
     let hint = match error.code() {
         _ if is_host_taken(&error) => {
             format!("use another host, or {share} with the grant operate for both services")

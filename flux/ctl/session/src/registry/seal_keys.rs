@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::SystemTime;
 
-use flux_client::certificates::{STATUS_PREFIX, Status, Topic};
+use flux_client::certificates::{STATUS_PREFIX, Status};
 use flux_client::tables::Table;
 use flux_client::{Client, Error};
 use futures_util::future::LocalBoxFuture;
@@ -23,7 +23,7 @@ impl SealKeys {
     pub fn read(client: &Client) -> LocalBoxFuture<'_, Result<SealKeys, Error>> {
         Box::pin(async move {
             let statuses = Box::pin(client.read_table(Table::Certificates, STATUS_PREFIX)).await?;
-            let mut reports = Box::pin(client.certificate_reports(Topic::Certificates)).await?;
+            let mut reports = Box::pin(client.certificate_reports()).await?;
             reports.retain(|report| report.follows == Some(true));
             let now_ms = unix_ms(SystemTime::now());
             let needed = statuses.rows.into_iter().filter_map(|(key, row)| {

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use clap::Args;
-use flux_records::released_texts::LostObjection;
+use flux_records::LostBalancers;
 use flux_session::{CliError, Session};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -49,7 +49,7 @@ pub(crate) async fn reload(session: &Session<'_>, what: &Reload) -> Result<(), C
         false => Box::pin(call(session, pid, order)).await,
     };
     match result {
-        Ok(Err(what)) if LostObjection::parse(&what).is_some() => {
+        Ok(Err(what)) if what.ends_with(LostBalancers::REMEDY) => {
             Err(CliError::TimedOut { what, hint: String::new() })
         }
         Ok(outcome) => outcome.map(|text| session.log(&text)).map_err(CliError::Other),

@@ -8,7 +8,8 @@
 //! The leader raises a cluster to [`FEATURE_LEVEL_MIN`] without asking its peers. A node serves nothing until then.
 //!
 //! A new cluster does not wait for the first corruption check to go higher. Its nodes exchange their levels at once,
-//! and report ready only once the level is raised or a member is known to be older.
+//! and report ready only once the level is raised or a member is known to be older. A member that does not respond is
+//! taken to run the same release, because a cluster is created with one.
 
 use std::{sync::Arc, time::Duration};
 
@@ -32,7 +33,7 @@ use crate::{
     ordered_watch,
 };
 
-/// How long a new cluster waits for a member that does not respond. After that it reports ready at the lowest level.
+/// How long a new cluster waits for a member that does not respond.
 const INITIAL_TIMEOUT: Duration = Duration::from_secs(3);
 /// The timeout of one attempt to reach the lowest level, and the least interval between two that fail.
 const ATTEMPT: Duration = Duration::from_secs(1);
@@ -82,16 +83,17 @@ impl FeatureLevel {
         self.node.note_min_level();
         let is_new = *self.raising.borrow();
         if is_new {
-            let deadline = Instant::now() + INITIAL_TIMEOUT;
+            let (own, asked_until) = (self.node.settings().feature_level, Instant::now() + INITIAL_TIMEOUT);
+            let deadline = asked_until + ATTEMPT;
             let raised = async {
                 let mut supported = None;
-                while self.level() < supported.unwrap_or(self.node.settings().feature_level) {
+                while self.level() < supported.unwrap_or(own) {
                     match supported {
                         Some(level) => {
                             self.raise_level(level, deadline).await;
                             changed_or(Instant::now() + RETRY, &mut applied).await;
                         }
-                        None => supported = self.level_of_all_members(deadline).await,
+                        None => supported = self.level_of_all_members(asked_until).await,
                     }
                 }
             };
@@ -105,23 +107,25 @@ impl FeatureLevel {
         self.node.watchable().read(Catalog::feature_level)
     }
 
-    /// Returns the level that all members support. If one does not respond, returns `None` after a short pause.
+    /// Returns the level that all members support. If one does not respond before `deadline`, returns `None` after a short
+    /// pause, and at that time the level of the others.
     async fn level_of_all_members(&self, deadline: Instant) -> Option<u32> {
         let (own, members) = (self.node.settings().feature_level, self.node.members());
         let others = members.iter().filter(|member| member.id != self.node.id());
         let asked = others
             .map(|member| self.node.peers().catalog_marks(member.id, &member.peer, own, None, deadline));
-        let mut level = Some(own);
+        let (mut level, mut is_complete) = (own, true);
         for response in join_all(asked).await {
-            level = match response {
-                HashResponse::Hashes { understands, .. } => level.min(Some(understands)),
-                _ => None,
-            };
+            match response {
+                HashResponse::Hashes { understands, .. } => level = level.min(understands),
+                _ => is_complete = false,
+            }
         }
-        if level.is_none() {
-            sleep(RETRY).await;
+        if is_complete || level < own || Instant::now() + RETRY >= deadline {
+            return Some(level);
         }
-        level
+        sleep(RETRY).await;
+        None
     }
 
     /// Fails while a new cluster is still raising its level.

@@ -37,11 +37,9 @@ pub struct Source<'a> {
 /// The history positions that came with the revisions of an acknowledgement. Each may be empty.
 #[derive(Clone, Debug, Default)]
 pub struct Histories {
-    /// That of the catalog revision.
-    pub catalog: String,
-    /// That of the settings revision.
-    pub settings: String,
-    /// Those of the tables' revisions.
+    /// That of the feed, or of the catalog revision.
+    pub feed: String,
+    /// Those of the tables that have a feed of their own.
     pub tables: Vec<(Table, String)>,
     /// Positions that the participant has held before.
     pub earlier: Vec<String>,
@@ -141,16 +139,14 @@ impl Registry {
         // A participant that sends no position has only its revision to show. A far later one can only be a mistake.
         let is_later =
             |catalog: &Catalog| (1..REVISION_GAP).contains(&ack.revision.saturating_sub(catalog.revision()));
-        if extension.is_some() && histories.catalog.is_empty() && core.is_ahead(is_later).await? {
+        if extension.is_some() && histories.feed.is_empty() && core.is_ahead(is_later).await? {
             self.record_rollback(core, &ack.id, None).await?;
         }
-        let mut revisions = vec![
-            (&mut ack.revision, &*histories.catalog),
-            (&mut ack.settings_revision, &*histories.settings),
-        ];
+        let mut revisions =
+            vec![(&mut ack.revision, &*histories.feed), (&mut ack.settings_revision, &*histories.feed)];
         for (table, revision) in extension.into_iter().flat_map(|extension| &mut extension.tables) {
-            let history = histories.tables.iter().find(|(of, _)| of == table);
-            revisions.push((revision, history.map_or("", |(_, history)| history)));
+            let own = histories.tables.iter().find(|(of, history)| of == table && !history.is_empty());
+            revisions.push((revision, own.map_or(&histories.feed, |(_, history)| history)));
         }
         for history in &histories.earlier {
             self.check_witness(core, &ack.id, history).await?;

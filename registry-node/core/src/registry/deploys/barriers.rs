@@ -240,9 +240,6 @@ impl Registry {
         {
             self.require("set_settings", Need::TcpPort(port))?;
         }
-        if change.internal == Some(true) {
-            Box::pin(core.admit_internal(&service)).await?;
-        }
         let command = Command::SetSettings { service: service.clone(), change: change.clone() };
         let Effect { revision, outcome } = self.propose(core, command, caller).await?;
         match outcome {
@@ -301,14 +298,8 @@ impl Registry {
         }
         // A client that knows no positions ignores the result, so it must not be spared the wait above.
         let is_ahead = core.is_ahead(|catalog| catalog.settings().revision() < after_revision).await;
-        let answer = core.read(|catalog| {
-            let readable =
-                catalog.settings().iter().filter(|(service, _)| self.identity().allows(Role::Read, service));
-            let settings: Vec<_> =
-                readable.map(|(service, settings)| (service.clone(), settings.clone())).collect();
-            let deploys = versions_of(catalog, settings.iter().map(|(service, _)| service));
-            Revised { settings, deploys, revision: catalog.settings().revision() }
-        });
+        let answer = core
+            .read(|catalog| Revised::select(catalog, |service| self.identity().allows(Role::Read, service)));
         Ok((answer, history_lost || is_ahead.unwrap_or(false)))
     }
 
@@ -429,6 +420,17 @@ impl Core {
             }
             self.consensus.await_change(failing_since + patience).await;
         }
+    }
+}
+
+impl Revised<Vec<(ServiceName, Settings)>> {
+    /// Reads the settings of the services that are `wanted`.
+    pub(in crate::registry) fn select(catalog: &Catalog, wanted: impl Fn(&ServiceName) -> bool) -> Self {
+        let selected = catalog.settings().iter().filter(|(service, _)| wanted(service));
+        let settings: Vec<_> =
+            selected.map(|(service, settings)| (service.clone(), settings.clone())).collect();
+        let deploys = versions_of(catalog, settings.iter().map(|(service, _)| service));
+        Revised { settings, deploys, revision: catalog.settings().revision() }
     }
 }
 

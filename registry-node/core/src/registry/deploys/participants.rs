@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use crate::{
     access::{self, Need},
     consensus,
-    leader::{Call, Response},
+    leader::{Call, JSON_CALLS_LEVEL, Response},
     registry::{Answer, Caller, Consistency, Core, Error, Histories, Registry, hosts, unexpected},
 };
 
@@ -158,6 +158,9 @@ impl Registry {
             if matches!(ownership, Ownership::Absent | Ownership::Abandoned) {
                 return Ok(core.answer(Receipt::NotJoined));
             }
+        }
+        if extension.as_ref().is_some_and(Extension::follows_feed) {
+            self.require_level(JSON_CALLS_LEVEL, "a balancer or an SDK of this release").await?;
         }
         if *cluster_id != *core.consensus.cluster_id() {
             (ack.revision, ack.settings_revision) = (0, 0);

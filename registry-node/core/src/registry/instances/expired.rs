@@ -8,6 +8,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use flux_records::{ExpiredInstance, Notice, Topic};
 use registry_catalog::{Command, InstanceId, Outcome, Role, ServiceName, Spec, Status};
+use registry_deploys::barriers::NoticeFilter;
 
 use crate::{
     access::Need,
@@ -62,11 +63,11 @@ impl Registry {
         is_due: impl Fn(&ExpiredInstance) -> bool,
         caller: &Caller,
     ) -> Result<(), Error> {
-        let topic = Topic::Traffic;
-        let reports = core.reports(Some(topic.table()), &topic.prefix()).await?.value;
+        let notices = NoticeFilter { topic: Topic::Traffic, service: None };
+        let reports = core.reports(None, "", Some(notices)).await?.value;
         let mut due = BTreeMap::new();
-        for (table, key, problem) in reports.iter().flat_map(|report| &report.problems) {
-            if let Some(Notice::Expired(expired)) = Notice::decode(*table, key, &problem.reason)
+        for notice in reports.into_iter().flat_map(|report| report.notices) {
+            if let Notice::Expired(expired) = notice
                 && is_due(&expired)
             {
                 due.insert(expired.id.clone(), expired);

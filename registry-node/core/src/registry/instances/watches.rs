@@ -1,5 +1,7 @@
 //! Starting a watch, within the limits per node and per client, and limiting it to what the caller may read.
 
+mod feed;
+
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use futures_util::{
@@ -9,6 +11,7 @@ use futures_util::{
 use registry_catalog::{Event, Grants, Role, ServiceName};
 use tokio::time::Instant;
 
+pub use self::feed::{Feed, FeedRequest, FeedStep, StateChanges};
 use crate::{
     access::Need,
     consensus::{self, Consensus},
@@ -118,35 +121,51 @@ impl Watcher {
     pub async fn next(&mut self) -> Result<Update, Error> {
         let silent_until = self.filter.as_ref().map(|_| Instant::now() + HIDDEN_SILENCE_MAX);
         loop {
-            let mut update = self.next_unfiltered().await?;
-            if let Some(internal) = &mut self.internal {
-                self.cursor.read(|catalog| internal.refresh(catalog));
-                update = internal.apply(update);
-            }
-            let Some(grants) = &self.filter else { return Ok(update) };
-            match readable(update, grants) {
+            let update = Watcher::unless_ended(&mut self.ended, self.cursor.next()).await?;
+            let update = update.map_err(too_many_resets)?;
+            self.check_caller()?;
+            // Later resets have other causes.
+            self.history_lost &= matches!(update, Update::Reset { .. });
+            match self.adapt(update) {
                 Update::Progress { .. } if silent_until.is_some_and(|until| Instant::now() < until) => {}
                 update => return Ok(update),
             }
         }
     }
 
-    async fn next_unfiltered(&mut self) -> Result<Update, Error> {
-        let (next, ended) = (self.cursor.next(), &mut self.ended);
-        let update = tokio::select! {
+    /// Awaits `next`, unless the caller's token ends first.
+    async fn unless_ended<T>(
+        ended: &mut Option<BoxFuture<'static, Error>>,
+        next: impl Future<Output = T>,
+    ) -> Result<T, Error> {
+        tokio::select! {
             biased;
             Some(error) = OptionFuture::from(ended.as_mut()) => {
                 *ended = None;
-                return Err(error);
+                Err(error)
             }
-            update = next => update.map_err(too_many_resets)?,
-        };
+            value = next => Ok(value),
+        }
+    }
+
+    /// Fails if this node or the caller's token no longer allows the watch.
+    fn check_caller(&self) -> Result<(), Error> {
         self.consensus.caught_up()?;
         self.caller.check_unchanged("watch")?;
         self.caller.count_if_anonymous();
-        // Later resets have other causes.
-        self.history_lost &= matches!(update, Update::Reset { .. });
-        Ok(update)
+        Ok(())
+    }
+
+    /// Marks the instances for the audience, and removes those that the caller may not read.
+    fn adapt(&mut self, mut update: Update) -> Update {
+        if let Some(internal) = &mut self.internal {
+            self.cursor.read(|catalog| internal.refresh(catalog));
+            update = internal.apply(update);
+        }
+        match &self.filter {
+            Some(grants) => readable(update, grants),
+            None => update,
+        }
     }
 
     /// Returns the history position for `update`, and whether that is a reset which follows a lost position. Returns `None`

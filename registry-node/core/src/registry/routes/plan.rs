@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use flux_records::released_texts::RouteRefusal;
+use flux_records::route_refusal::HOST_TAKEN;
 use registry_catalog::{
     Catalog, Grants, Outcome, Refusal, Role, ServiceName,
     routes::{Route, RoutesChange, route_key},
@@ -161,7 +161,11 @@ pub fn claim(
                 Some(grants) if grants.allows(Role::Operate, &name) => shared_with.insert(owner),
                 Some(_) => return Err(Objection::NoOperateGrant(name)),
                 None => {
-                    return Err(refused(RouteRefusal::HostTaken { host, owner: &owner }.to_string()).into());
+                    let why = match host.starts_with('*') {
+                        true => format!("{host} covers a host that belongs to the service {owner}"),
+                        false => format!("the host {host} belongs to the service {owner}"),
+                    };
+                    return Err(Error::RoutesRefused { cause: HOST_TAKEN, why }.into());
                 }
             };
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flux_input::shell;
-use flux_records::released_texts::RouteRefusal;
+use flux_records::route_refusal::LIFTS_POLICY;
 use flux_routes::{
     StoredRoute,
     exposure::{self, Exposure},
@@ -15,7 +15,7 @@ use registry_catalog::{
 };
 
 use super::{RoutesChanged, RoutesRequest};
-use crate::registry::{Error, refused};
+use crate::registry::Error;
 
 /// The number of messages of one kind in a response.
 const MESSAGES_MAX: usize = 20;
@@ -32,7 +32,9 @@ pub fn check_replacement(catalog: &Catalog, request: &RoutesRequest) -> Result<V
     let Exposure { losses, warnings } = compare_with_past(catalog, request, &after);
     match losses.first() {
         Some((_, loss)) if !request.allow_public => {
-            Err(refused(RouteRefusal::LiftsPolicy { loss }.to_string()))
+            let why =
+                format!("{loss}: keep the policy, or confirm with --allow-public (allowPublic in the API)");
+            Err(Error::RoutesRefused { cause: LIFTS_POLICY, why })
         }
         _ => Ok(limited(warnings)),
     }

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// The interval between progress updates to an idle watcher. Clients close a stream after three silent intervals.
-const PROGRESS_EVERY: Duration = Duration::from_secs(1);
+pub(super) const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 /// The maximum revisions and bytes in one stream message, chosen so that a message does not block the connection's
 /// other streams for long.
@@ -38,9 +38,9 @@ impl WatchableStore {
 
 /// A watcher's subscription to a topic. Released on drop.
 #[derive(Debug)]
-struct Subscription {
-    watchable: WatchableStore,
-    service: Option<ServiceName>,
+pub(super) struct Subscription {
+    pub(super) watchable: WatchableStore,
+    pub(super) service: Option<ServiceName>,
 }
 
 impl Subscription {
@@ -115,11 +115,11 @@ pub struct TooManyResets;
 /// A cursor over the changes of a service, or of all.
 #[derive(Debug)]
 pub struct Watcher {
-    subscription: Subscription,
-    notifier: ordered_watch::Receiver<u64>,
+    pub(super) subscription: Subscription,
+    pub(super) notifier: ordered_watch::Receiver<u64>,
     /// The last revision delivered; none before the first reset.
     pub(super) cursor: Option<u64>,
-    progress_at: Instant,
+    pub(super) progress_at: Instant,
 }
 
 /// The result of looking for events after the cursor.
@@ -174,7 +174,7 @@ impl Watcher {
         self.subscription.watchable.read(query)
     }
 
-    fn watchable(&self) -> &Inner {
+    pub(super) fn watchable(&self) -> &Inner {
         &self.subscription.watchable.0
     }
 
@@ -234,7 +234,7 @@ impl Watcher {
 }
 
 /// Takes as many batches as fit in one message. The flag is `true` if none remain.
-fn take_message(batches: impl Iterator<Item = Arc<Shared>>) -> (Vec<Arc<Shared>>, bool) {
+pub(super) fn take_message(batches: impl Iterator<Item = Arc<Shared>>) -> (Vec<Arc<Shared>>, bool) {
     let (mut some, mut bytes) = (Vec::new(), 0);
     for shared in batches {
         bytes += shared.bytes;

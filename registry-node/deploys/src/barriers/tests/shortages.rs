@@ -48,10 +48,8 @@ fn site(steps: &[&str]) -> Leader {
                 spec.tags = flags.iter().map(|flag| (*flag).to_owned()).collect();
                 spec.status = if flags.contains(&"draining") { Status::Draining } else { Status::Up };
                 leader.apply(Command::Register { spec: spec.into(), expected: None });
-                for (flag, reason) in
-                    [("sick", "503"), ("ejected", "5 failed requests in a row; ejected for 5 s")]
-                {
-                    let obstacle = Obstacle { kind: ObstacleKind::NotReady, reason: reason.into() };
+                for (flag, cause) in [("sick", Cause::BadStatus), ("ejected", Cause::Ejected)] {
+                    let obstacle = Obstacle { kind: ObstacleKind::NotReady, reason: flag.into(), cause };
                     ack.obstacles.extend(flags.contains(&flag).then_some((id(host), obstacle)));
                 }
             }

@@ -51,15 +51,13 @@ impl Leader {
 
 #[test]
 fn barrier_follows_the_revision_and_the_problems_of_its_keys() {
-    use ProblemKind::{Failed, Notice, Pending};
+    use ProblemKind::{Failed, Pending};
     let mut leader = leader(&["lb"]);
-    assert_eq!(leader.routes_barrier(false), "failed: does not support routes: upgrade it");
-    assert_eq!(leader.tracker.lacking("routes").len(), 1);
     let unused = "confirmed by 0: no balancer takes routes from the registry, so none has confirmed";
     for (is_update, extension, expected) in [
         (false, serving(None, &[]), unused),
         (true, serving(Some(1), &[]), "waiting: serves revision 1 of the routes, not yet 2"),
-        (true, serving(Some(2), &[("web2\ta", Some(Failed)), ("web\tb", Some(Notice))]), "confirmed by 1: "),
+        (true, serving(Some(2), &[("web2\ta", Some(Failed))]), "confirmed by 1: "),
         (true, serving(Some(2), &[("web", Some(Pending))]), "waiting: Pending"),
         (true, serving(Some(2), &[("web\ta", Some(Failed))]), "failed: Failed"),
         (true, serving(Some(2), &[("web\ta", None)]), "waiting: Pending"),
@@ -70,7 +68,8 @@ fn barrier_follows_the_revision_and_the_problems_of_its_keys() {
         assert_eq!(leader.routes_barrier(false), expected);
         assert!(leader.tracker.version() > version, "waiting calls must look again");
     }
-    let listed = |prefix| leader.tracker.reports(Some(Table::Routes), prefix, leader.now)[0].problems.len();
+    let listed =
+        |prefix| leader.tracker.reports(Some(Table::Routes), prefix, None, leader.now)[0].problems.len();
     assert_eq!([listed(""), listed("api"), listed("web")], [1, 1, 0]);
 }
 

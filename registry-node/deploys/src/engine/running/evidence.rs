@@ -5,7 +5,6 @@ use std::{
     time::Duration,
 };
 
-use flux_records::released_texts::VanishedHost;
 use registry_catalog::{InstanceId, deploys::Phase};
 
 use crate::{
@@ -58,7 +57,7 @@ impl Evidence {
         }
     }
 
-    /// Adds new samples and follows the hosts. Returns a note for each host that has vanished.
+    /// Adds new samples and follows the hosts. Returns the names of the hosts that have vanished.
     pub fn update(
         &mut self,
         deploy: &Deploy,
@@ -86,7 +85,7 @@ impl Evidence {
             // Other tools stop the losing version of a decided deploy.
             if is_gone && !was_stopped && (deploy.outcome.is_none() || matches!(key, HostKey::Supervisor(_)))
             {
-                vanished.push(VanishedHost { name: &known.name }.to_string());
+                vanished.push(known.name.clone());
             }
             !is_gone
         });

@@ -3,7 +3,6 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use failpoints::Bug;
-use flux_records::released_texts::VanishedHost;
 use flux_records::supervision::{CopyState, JOB_TIME_MAX, TaskKind};
 use registry_catalog::deploys::{DeployOutcome, StartStep};
 
@@ -111,9 +110,7 @@ pub(super) fn summarise(rows: &mut ServiceDeploys, view: &DeployView<'_>, hosts:
     let has_stopped_old = rows.running().is_some_and(|deploy| has_stopped_old(rows, deploy));
     let (fleet, orders, deploy) = (view.fleet, rows.versions.orders.clone(), rows.latest());
     deploy.hosts = hosts.iter().take(LIST_MAX).cloned().collect();
-    let is_named = |name: &&str| {
-        deploy.notes.iter().any(|note| VanishedHost::parse(note) == Some(VanishedHost { name }))
-    };
+    let is_named = |name: &&str| deploy.vanished.iter().any(|host| host == name);
     if let Some(hosts) = name_hosts(fleet.missing().into_iter().map(|it| it.0).filter(|it| !is_named(it))) {
         deploy.note(format!("missed {hosts}, whose supervisor is stopped or unreachable"));
     }

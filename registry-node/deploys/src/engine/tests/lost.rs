@@ -112,7 +112,7 @@ fn result_names_the_expired_instances_of_the_old_version() {
     let mut world = World::supervised(&["a"], &profile());
     let (id, service, url, version) = ("b-1".into(), "web".into(), "http://b:80".into(), "v1".into());
     let expired = ExpiredInstance { id, service, reg_rev: 1, weight: 100, url, version };
-    world.notices.push(flux_records::Notice::Expired(expired.clone()).encode());
+    world.notices.push(Notice::Expired(expired.clone()));
     world.succeeds(deploy("v2", plan()));
     assert!(
         world.has_note("balancers still serve expired instances that were not replaced (keepExpired): b-1")

@@ -223,9 +223,6 @@ fn a_rollback_takes_back_the_copies_that_drain_or_stand_by() {
 
     world.host("a").hangs.clear();
     let standby = deploy("v2", DeployPlan { standby_ms: 10_000, ..plan() });
-    assert!(world.request(standby.clone()).unwrap_err().contains("lb is too old for --standby"));
-    world.features.push("standby".to_owned());
-    world.tick();
     assert_eq!(world.succeeds(standby.clone()), "a start v2");
     assert_eq!(world.succeeds(ROLL_BACK), "a stop v2");
     world.succeeds(standby);
@@ -238,7 +235,6 @@ fn a_rollback_takes_back_the_copies_that_drain_or_stand_by() {
 #[test]
 fn version_on_standby_does_not_count_as_serving() {
     let mut world = World::supervised(&["a"], &profile());
-    world.features.push("standby".to_owned());
     world.tick();
     world.succeeds(deploy("v2", DeployPlan { standby_ms: 600_000, ..plan() }));
     for (lost, is_short) in [("v1", false), ("v2", true)] {

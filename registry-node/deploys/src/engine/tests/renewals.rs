@@ -223,7 +223,6 @@ fn a_host_that_joins_late_in_a_long_hold_gets_the_whole_start_timeout() {
 #[test]
 fn a_restart_ends_the_standby_and_a_rollback_looks_past_it() {
     let mut world = World::supervised(&["a"], &profile());
-    world.features.push("standby".to_owned());
     world.tick();
     world.succeeds(deploy("v2", DeployPlan { standby_ms: 600_000, ..plan() }));
     assert_eq!(world.succeeds(restart()), "a stop v1, a start v2, a stop v2");
@@ -346,7 +345,7 @@ fn a_hung_command_is_a_problem_until_it_is_aborted() {
 #[test]
 fn the_result_counts_the_requests_that_were_refused_during_the_deploy() {
     let mut world = World::supervised(&["a"], &profile());
-    let notice = |count| vec![Notice::Refused { service: "web", count }.encode()];
+    let notice = |count| vec![Notice::Refused { service: "web".into(), count }];
     world.notices = notice(100);
     world.tick();
     world.begin_trial();

@@ -59,8 +59,7 @@ fn a_quiet_service_has_one_hold_unless_it_may_have_requests_or_the_user_has_set_
         world.reach(Phase::Steps, 50);
         world.is_quiet = false;
     };
-    let tcp_port =
-        |world: &mut World| world.notices.push(flux_records::Notice::TcpDeploy { service: "web" }.encode());
+    let tcp_port = |world: &mut World| world.notices.push(Notice::TcpDeploy { service: "web".into() });
     assert_eq!(holds(true, |_| ()), (1, true));
     assert_eq!(holds(true, request), (3, true));
     assert_eq!(holds(true, tcp_port), (4, false));
@@ -363,21 +362,21 @@ fn instances_of_other_tools_are_awaited_hidden_and_named() {
 }
 
 #[test]
-fn an_old_balancer_or_a_route_to_a_version_is_named() {
-    let faults: [(fn(&mut World), _); 2] = [
-        (|world| world.features.clear(), "balancer lb is too old"),
-        (
-            |world| world.selectors.push(("web".into(), "v1".into())),
-            "a route of balancer lb names version v1",
-        ),
-    ];
-    for (fault, message) in faults {
-        let mut world = deploying(&["a"], plan());
-        fault(&mut world);
-        world.reach(Phase::Done, 0);
-        assert!(world.latest().reason.starts_with(message), "{}", world.latest().reason);
-        assert!(world.deploy("v2", plan()).unwrap_err().starts_with(message));
-    }
+fn route_to_a_version_is_named() {
+    let (mut world, message) = (deploying(&["a"], plan()), "a route of balancer lb names version v1");
+    world.selectors.push(("web".into(), "v1".into()));
+    world.reach(Phase::Done, 0);
+    assert!(world.latest().reason.starts_with(message), "{}", world.latest().reason);
+    assert!(world.deploy("v2", plan()).unwrap_err().starts_with(message));
+}
+
+#[test]
+fn balancer_of_the_previous_release_delays_only_new_deploys() {
+    let mut world = deploying(&["a"], plan());
+    world.features.clear();
+    world.reach(Phase::Done, 100);
+    assert!(world.deploy("v3", plan()).unwrap_err().starts_with("balancer lb is too old"));
+    world.request(Request::RollBack { id: 0, to: None }).expect("a rollback goes ahead");
 }
 
 #[test]

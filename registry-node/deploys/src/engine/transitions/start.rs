@@ -55,6 +55,7 @@ impl ServiceDeploys {
             old_image: self.versions.orders.recorded.image.clone().or_else(reported),
             has_new_image: false,
             refused: 0,
+            vanished: Vec::new(),
         }
     }
 

@@ -5,12 +5,20 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use flux_records::{Notice, released_texts::Lag};
+use flux_records::{Notice, NoticeKey, Topic};
 use flux_routes::StoredRoute;
 use proto::registry::v1::{self as pb, route_state::State};
-use registry_catalog::tables::{Row, Table};
+use registry_catalog::{
+    ServiceName,
+    tables::{Row, Table},
+};
 use registry_core::registry::RoutesQuery;
-use registry_deploys::barriers::{self, ParticipantReport, Problem, ProblemKind};
+use registry_deploys::barriers::{self, NoticeFilter, ParticipantReport, Problem, ProblemKind};
+
+/// Selects the routes that the registry does not store, of one service or of all.
+pub fn other_sources(service: Option<&ServiceName>) -> NoticeFilter {
+    NoticeFilter { topic: Topic::Routes, service: service.map(ServiceName::to_string) }
+}
 
 /// Returns the facts that keep stored routes from having an effect.
 pub fn warnings(reports: &[ParticipantReport]) -> Vec<String> {
@@ -64,16 +72,14 @@ fn other_routes(
     balancers: &[&ParticipantReport],
     query: &RoutesQuery,
 ) -> impl Iterator<Item = pb::RouteEntry> {
-    let mut entries = BTreeMap::<&str, pb::RouteEntry>::new();
+    let mut entries = BTreeMap::<NoticeKey, pb::RouteEntry>::new();
     for report in balancers {
-        for (_, key, problem) in report.problems.iter().filter(|(_, key, _)| query.finds(key, key.as_bytes()))
-        {
-            let Some(Notice::Route { service, source, name, rejection }) =
-                Notice::decode(Table::Routes, key, &problem.reason)
-            else {
+        for notice in &report.notices {
+            let Notice::Route { service, source, name, rejection } = notice else { continue };
+            if !query.finds(service, format!("{source} {name}").as_bytes()) {
                 continue;
-            };
-            let entry = entries.entry(key).or_default();
+            }
+            let entry = entries.entry(notice.key()).or_default();
             (entry.service, entry.source, entry.name) =
                 (service.to_owned(), source.to_owned(), name.to_owned());
             entry.balancers.push(match rejection {
@@ -88,11 +94,8 @@ fn other_routes(
 fn stored_state(report: &ParticipantReport, key: &str, mod_rev: u64) -> pb::RouteState {
     let found = report.problems.binary_search_by(|(_, other, _)| other.as_str().cmp(key));
     match (revision(report), found.ok().map(|at| &report.problems[at].2)) {
-        _ if !report.reported => state(report, State::Pending, &Lag::NoReport.to_string()),
-        (None, _) if report.features.iter().any(|feature| feature == Table::Routes.as_str()) => {
-            state(report, State::Off, "registryRoutes is off")
-        }
-        (None, _) => state(report, State::Off, "does not support routes: upgrade it"),
+        _ if !report.reported => state(report, State::Pending, barriers::NO_REPORT),
+        (None, _) => state(report, State::Off, "registryRoutes is off"),
         (Some(served), _) if served < mod_rev => state(report, State::Pending, ""),
         (_, Some(Problem { kind: ProblemKind::Failed, reason })) => state(report, State::Failed, reason),
         (_, Some(Problem { kind: ProblemKind::Pending, reason })) => state(report, State::Pending, reason),

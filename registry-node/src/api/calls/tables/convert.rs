@@ -4,6 +4,7 @@ use std::mem::take;
 
 use flux_records::calls::{SELECTIVE_BYTES_MAX, SELECTIVE_ROUTES_MAX, SELECTIVE_TARGETS_MAX};
 use flux_records::history::EARLIER_HISTORIES_MAX;
+use flux_records::{NOTICE_BYTES_MAX, Notice};
 use proto::registry::v1::{self as pb, table_problem::Kind};
 use registry_catalog::ServiceName;
 use registry_catalog::tables::{Change, KEY_BYTES_MAX, RowChange, RowWrite, Table, WRITES_MAX};
@@ -39,7 +40,7 @@ pub fn write(write: pb::RowWrite) -> Result<RowWrite, Error> {
     Ok(RowWrite { key: write.key.into(), expected: write.expected, change })
 }
 
-pub fn check_features(field: &str, features: &[String]) -> Result<(), Error> {
+fn check_features(field: &str, features: &[String]) -> Result<(), Error> {
     check_list(field, features, FEATURES_MAX, FEATURE_BYTES_MAX)
 }
 
@@ -67,8 +68,7 @@ pub fn histories(request: &mut pb::ReportRequest) -> Result<Histories, Error> {
     }
     let table = |it: &mut pb::TablePosition| Some((it.table.parse().ok()?, take(&mut it.history)));
     Ok(Histories {
-        catalog: take(&mut request.history),
-        settings: take(&mut request.settings_history),
+        feed: take(&mut request.history),
         tables: request.tables.iter_mut().filter_map(table).collect(),
         earlier: take(&mut request.earlier_histories),
     })
@@ -91,9 +91,8 @@ pub fn extension(request: pb::ReportRequest, cluster_id: &str) -> Result<Extensi
             return Err(invalid("problems", why));
         }
         let kind = match Kind::try_from(problem.kind) {
-            Ok(Kind::Unspecified) => None,
+            Ok(Kind::Unspecified | Kind::Notice) => None,
             Ok(Kind::Pending) => Some(ProblemKind::Pending),
-            Ok(Kind::Notice) => Some(ProblemKind::Notice),
             _ => Some(ProblemKind::Failed),
         };
         if let Ok(table) = problem.table.parse() {
@@ -109,7 +108,16 @@ pub fn extension(request: pb::ReportRequest, cluster_id: &str) -> Result<Extensi
         problems,
         traffic,
         details,
+        ended_notices: notices("ended_notices", &request.ended_notices)?,
+        notices: notices("notices", &request.notices)?,
     })
+}
+
+fn notices(field: &str, texts: &[String]) -> Result<Vec<Notice>, Error> {
+    if texts.iter().any(|text| text.len() > NOTICE_BYTES_MAX) {
+        return Err(invalid(field, format!("has an entry above {NOTICE_BYTES_MAX} bytes")));
+    }
+    Ok(texts.iter().filter_map(|text| Notice::decode(text)).collect())
 }
 
 fn file_routes(routes: Vec<pb::SelectiveRoute>) -> Result<Vec<FileRoute>, Error> {
@@ -162,5 +170,6 @@ pub fn report(report: ParticipantReport, header: &Header) -> pb::ParticipantRepo
         listeners: report.listeners,
         tables: report.tables.into_iter().map(position).collect(),
         problems: report.problems.into_iter().map(problem).collect(),
+        notices: report.notices.iter().map(Notice::encode).collect(),
     }
 }

@@ -27,7 +27,7 @@ impl Script {
     fn new(settings: ServiceSettings) -> Script {
         let now = Instant::now();
         let mut pool = Pool { rng: fastrand::Rng::with_seed(1), ..Pool::default() };
-        pool.configure(1, settings, now);
+        pool.configure(settings, now);
         Script { pool, now, results: BTreeMap::new() }
     }
 
@@ -192,7 +192,7 @@ fn version_on_trial_or_on_standby_gets_no_calls() {
     // The shares end with the last record of the version on standby.
     let mut script = Script::new(settings);
     script.run("put a1 b2");
-    script.pool.configure(2, ServiceSettings::default(), script.now);
+    script.pool.configure(ServiceSettings::default(), script.now);
     assert_eq!(script.run("expire a1 b2"), "b2");
 }
 
@@ -201,7 +201,7 @@ fn version_is_checked_again_when_it_gets_a_share() {
     let settings = |old| ServiceSettings { traffic: shares(old), ..ServiceSettings::default() };
     let mut script = Script::new(settings(100));
     assert_eq!(script.run("put a1 b2 c2, refuse b2, wait 2000"), "a1");
-    script.pool.configure(2, settings(0), script.now);
+    script.pool.configure(settings(0), script.now);
     assert_eq!(script.run("wait 0"), "c2");
 }
 

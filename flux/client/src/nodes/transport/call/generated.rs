@@ -2098,6 +2098,8 @@ impl Request for wire::ListReportsRequest {
         RestRequest::new(&calls::TABLES_LIST_REPORTS, &[])
             .query("table", &self.table)
             .query("prefix", &self.prefix)
+            .query("topic", &self.topic)
+            .query("service", &self.service)
     }
     fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
         body.decode(|reply: &wire::ListReportsResponse| &reply.header)

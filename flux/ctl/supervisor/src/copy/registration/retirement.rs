@@ -6,7 +6,6 @@ use flux_client::internal::{lengthen, response_timeout, retire};
 use flux_client::{BarrierOutcome, BarrierReport, Code};
 use flux_plan::Dismissal;
 use flux_records::deadline::DrainDeadline;
-use flux_records::released_texts::StoppedBalancer;
 use flux_records::supervision::JOB_TIME_MAX;
 use flux_session::output::caveats;
 use tokio::time::{sleep, timeout};
@@ -46,10 +45,9 @@ pub(crate) struct PassedOver {
 
 impl PassedOver {
     fn by(report: &BarrierReport) -> PassedOver {
-        let stopped = report.warnings.iter().filter_map(|warning| StoppedBalancer::parse(warning));
         PassedOver {
             lost: report.lost.iter().map(|lost| lost.id.clone()).collect(),
-            stopped: stopped.map(|balancer| balancer.name.to_owned()).collect(),
+            stopped: report.stopped.clone(),
         }
     }
 }
