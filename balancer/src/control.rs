@@ -297,7 +297,7 @@ impl Control {
         }
         self.end_route_hold(now);
         self.state.tick(now);
-        self.pauses.review(&mut self.state, now);
+        self.pauses.review(&mut self.state);
         // The tick may have removed instances with tags.
         self.merge_routes(now);
         let orders = self.state.due(now, self.room_for_probes());

@@ -73,6 +73,10 @@ pub struct Entry {
     pub is_routed: bool,
     /// Whether its lease has expired, and it is kept under `keepExpired`.
     pub is_expired: bool,
+    /// Whether a supervisor starts another copy if this one ends.
+    pub is_supervised: bool,
+    /// Whether it takes only the internal calls that would otherwise wait, because its supervisor is still checking it.
+    pub is_being_checked: bool,
 }
 
 impl Entry {
@@ -88,6 +92,8 @@ impl Entry {
             keeps_sessions: false,
             is_routed: true,
             is_expired: false,
+            is_supervised: false,
+            is_being_checked: false,
         }
     }
 

@@ -5,10 +5,9 @@
 
 use std::sync::{Arc, LazyLock};
 
-use flux_records::PauseOwner;
 use rpds::{RedBlackTreeMapSync, VectorSync};
 
-use crate::pause::{Gaps, Pauses};
+use crate::pause::{Pauses, Waits};
 use crate::picker::Strategy;
 use crate::pool::{Entry, HealthStatus, Pool};
 use crate::route::{Limits, MatchError, MatchInput, Routes, Selector, Subset};
@@ -57,23 +56,15 @@ pub struct Table {
     pub removed_routes: Vec<Arc<str>>,
     /// The services that are paused or stopped.
     pub pauses: Arc<Pauses>,
-    /// The services of which a host is between two copies. A request that finds no endpoint waits for the next copy.
-    pub gaps: Arc<Gaps>,
+    /// The services for whose next copy a request waits if it finds no endpoint.
+    pub waits: Waits,
 }
 
 impl Table {
-    /// Whether `service` has a gap, and no healthy endpoint at all.
-    pub fn awaits_copy(&self, service: &str) -> bool {
+    /// Whether an endpoint of `service` is up.
+    pub fn has_healthy_endpoint(&self, service: &str) -> bool {
         let mut entries = self.services.get(service).into_iter().flat_map(|pool| pool.entries());
-        self.gaps.contains(service) && !entries.any(|entry| entry.health == HealthStatus::Up)
-    }
-
-    /// Whether the copies of `service` are being replaced, and new requests may have to wait for the next one.
-    pub fn holds_for_replacement(&self, service: &str) -> bool {
-        match self.pauses.get(service) {
-            Some(pause) => pause.owner != PauseOwner::Operator,
-            None => self.gaps.contains(service),
-        }
+        entries.any(|entry| entry.health == HealthStatus::Up)
     }
 
     /// Returns a table with empty pools, for use before the first catalog arrives.
@@ -95,7 +86,7 @@ impl Table {
             subsets: RedBlackTreeMapSync::new_sync(),
             removed_routes: Vec::new(),
             pauses: Arc::default(),
-            gaps: Arc::default(),
+            waits: Waits::new_sync(),
         }
     }
 

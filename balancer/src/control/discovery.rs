@@ -2,6 +2,7 @@
 
 use failpoints::Bug;
 use flux_probe::{Definition, key};
+use flux_records::wait::Succession;
 
 use super::record::{
     Change, Deploys, Event, InstanceStatus, PreviousTraffic, ProbeOptions, Record, RequestLimits, RouteTags,
@@ -61,8 +62,16 @@ pub fn deploys(settings: &flux_client::Settings) -> Deploys {
         if let Some(new) = settings.standby_version.clone() {
             let old = settings.traffic.iter().find(|(_, share)| **share > 0)?.0.clone();
             let phase = DeployPhase::Closed;
-            let standby =
-                Deploy { id: 0, old, new, phase, pins: false, allows_status_change: false, is_standby: true };
+            let standby = Deploy {
+                id: 0,
+                old,
+                new,
+                phase,
+                pins: false,
+                allows_status_change: false,
+                is_standby: true,
+                stops_first: false,
+            };
             return Some((service.clone(), standby));
         }
         let deploy = settings.deploy.as_ref()?;
@@ -75,8 +84,17 @@ pub fn deploys(settings: &flux_client::Settings) -> Deploys {
             flux_client::DeployPhase::Finishing | flux_client::DeployPhase::Done => return None,
             _ => DeployPhase::Closed,
         };
-        let (id, pins, allows_status_change) = (deploy.id, deploy.pin, deploy.allow_status_change);
-        Some((service.clone(), Deploy { id, old, new, phase, pins, allows_status_change, is_standby: false }))
+        let running = Deploy {
+            id: deploy.id,
+            old,
+            new,
+            phase,
+            pins: deploy.pin,
+            allows_status_change: deploy.allow_status_change,
+            is_standby: false,
+            stops_first: deploy.stop_first,
+        };
+        Some((service.clone(), running))
     };
     settings.services.iter().filter_map(running).collect()
 }
@@ -110,6 +128,7 @@ fn record(instance: &flux_client::Instance) -> Record {
         probe: kind,
         probe_options: ProbeOptions { service, host, port, scheme, timeout, statuses }.shared(),
         is_being_checked: instance.metadata.contains_key(flux_records::CHECKING_KEY),
+        succession: Succession::of(&instance.metadata),
         has_automatic_port: flux_client::rotation::has_automatic_port(&instance.metadata),
         deadline: instance
             .metadata

@@ -110,6 +110,8 @@ pub struct EndpointState {
     pub sessions: Option<Box<KeptSessions>>,
     /// Set while the endpoint is draining and [admits TCP connections](crate::pool::HeldDrain). It is examined again then.
     pub held_drain_check: Option<Instant>,
+    /// Whether it was in service and not known to fail, when the vacancies were last reviewed.
+    pub was_serving: bool,
 }
 
 impl EndpointState {
@@ -158,6 +160,7 @@ impl EndpointState {
             probe_failure: None,
             sessions: None,
             held_drain_check: None,
+            was_serving: false,
         }
     }
 
@@ -295,7 +298,8 @@ impl EndpointState {
 
     /// Whether it is [`HealthStatus::Up`](crate::pool::HealthStatus::Up).
     pub fn is_up(&self) -> bool {
-        self.is_probed() && self.verdict == Verdict::Up && self.outlier.ejected_until().is_none()
+        let is_healthy = self.verdict == Verdict::Up && self.outlier.ejected_until().is_none();
+        self.is_probed() && is_healthy && !self.record.is_being_checked
     }
 
     /// Whether it is up and its last probe has passed, so that another one that passes changes nothing.

@@ -12,12 +12,11 @@ use std::time::{Duration, Instant};
 
 use flux_client::tables::{Problem, ProblemKind, Table, TableUpdate};
 use flux_records::drain::HostDrain;
-use flux_records::{Pause, PauseOwner};
 use tracing::{info, warn};
 
 use super::pending_report::PendingReport;
 use super::state::State;
-use crate::pause::{Gaps, Mode};
+use crate::pause::Mode;
 use crate::readiness::Readiness;
 
 /// How often the requests of a service are counted until none is left.
@@ -26,17 +25,12 @@ const RECOUNT_INTERVAL: Duration = Duration::from_millis(25);
 /// How often a drained balancer looks for visitors.
 const DRAIN_INTERVAL: Duration = Duration::from_millis(200);
 
-/// The longest that requests are held after a rollback of the registry, while their service has no healthy instance.
-const LOST_PAUSE_MAX: Duration = Duration::from_secs(60);
-
 /// The rows of the table as JSON text, by service.
 pub type Rows = BTreeMap<String, String>;
 
 /// The balancer's copy of the table.
 pub struct PauseTracker {
     rows: Rows,
-    /// They last for seconds, so the cache on disk omits them.
-    gaps: Gaps,
     /// The key of the row that drains this balancer's host.
     drain_key: String,
     /// The addresses of every drained host, by the key of its row.
@@ -44,23 +38,17 @@ pub struct PauseTracker {
     readiness: Arc<Readiness>,
     /// The services that may still have requests from before their last change.
     busy: BTreeSet<String>,
-    /// The pauses that the registry does not know since a rollback, each with its latest end. Their services may be between
-    /// two copies.
-    lost: BTreeMap<String, Instant>,
 }
 
 impl PauseTracker {
     /// Creates an empty copy for the balancer `name`.
     pub fn new(name: &str, readiness: Arc<Readiness>) -> PauseTracker {
-        let (rows, drained_hosts, busy, lost) = Default::default();
         PauseTracker {
-            rows,
-            gaps: Gaps::new(),
+            rows: Rows::new(),
             drain_key: HostDrain::key(name),
-            drained_hosts,
+            drained_hosts: BTreeMap::new(),
             readiness,
-            busy,
-            lost,
+            busy: BTreeSet::new(),
         }
     }
 
@@ -74,34 +62,21 @@ impl PauseTracker {
         self.apply_drain(rows.get(&self.drain_key));
         self.busy.insert(self.drain_key.clone());
         for (service, row) in rows.iter().filter(|(key, _)| HostDrain::host_of(key).is_none()) {
-            state.set_pause(service, Some((mode(service, row), PauseOwner::of(row.as_bytes()))));
+            state.set_pause(service, Some(mode(service, row)));
         }
         self.rows = rows;
     }
 
-    /// Applies an update from the registry. Returns whether a row has changed. With `history_lost`, the registry
-    /// lacks the history of the present rows.
-    pub fn apply(
-        &mut self,
-        update: TableUpdate,
-        history_lost: bool,
-        state: &mut State,
-        report: &mut PendingReport,
-    ) -> bool {
+    /// Applies an update from the registry. Returns whether a row has changed.
+    pub fn apply(&mut self, update: TableUpdate, state: &mut State, report: &mut PendingReport) -> bool {
         let mut changes = update.rows;
         if update.reset {
-            self.gaps.clear();
             for service in self.rows.keys().chain(self.drained_hosts.keys()) {
                 changes.entry(service.clone()).or_default();
             }
         }
         let mut has_changed = false;
         for (service, row) in changes {
-            if let Some(service) = service.strip_suffix(Pause::GAP_SUFFIX).filter(|name| !name.is_empty()) {
-                self.gaps.remove(service);
-                self.gaps.extend(row.map(|_| service.into()));
-                continue;
-            }
             let row = row.map(|row| String::from_utf8_lossy(&row.value).into_owned());
             if HostDrain::host_of(&service).is_some() {
                 self.note_host(&service, row.as_ref(), report);
@@ -113,24 +88,12 @@ impl PauseTracker {
                 continue;
             }
             has_changed = true;
-            let was_paused = || matches!(mode(&service, &self.rows[&service]), Mode::Paused { .. });
             if service == self.drain_key {
                 self.apply_drain(row.as_ref());
-            } else if update.reset && history_lost && row.is_none() && was_paused() {
-                warn!(
-                    service,
-                    "the registry has lost the pause; it ends once the service has a healthy instance"
-                );
-                self.lost.insert(service.clone(), Instant::now() + LOST_PAUSE_MAX);
             } else {
-                let mode = row.as_deref().map(|row| (mode(&service, row), PauseOwner::of(row.as_bytes())));
-                info!(
-                    service,
-                    "{}",
-                    mode.as_ref().map_or("resumed".to_owned(), |(mode, _)| mode.to_string())
-                );
+                let mode = row.as_deref().map(|row| mode(&service, row));
+                info!(service, "{}", mode.as_ref().map_or("resumed".to_owned(), Mode::to_string));
                 state.set_pause(&service, mode);
-                self.lost.remove(&service);
             }
             if let Some(row) = row {
                 self.busy.insert(service.clone());
@@ -141,7 +104,6 @@ impl PauseTracker {
                 self.rows.remove(&service);
             }
         }
-        state.set_gaps(&self.gaps);
         has_changed
     }
 
@@ -165,34 +127,9 @@ impl PauseTracker {
         self.readiness.set_drain(drain.map(|drain| drain.min_unready()), Instant::now());
     }
 
-    /// Holds the requests of those `services` that a rollback of the registry has left without a healthy endpoint.
-    pub fn hold_after_rollback(&mut self, services: Vec<String>, state: &mut State, now: Instant) {
-        for service in services {
-            if !self.rows.contains_key(&service) && !state.has_healthy_endpoint(&service) {
-                warn!(
-                    service,
-                    "a rollback of the registry has left no healthy instance; holding the requests"
-                );
-                let mode = Mode::Paused { max_hold_ms: LOST_PAUSE_MAX.as_millis() as u32 };
-                state.set_pause(&service, Some((mode, PauseOwner::Deploy)));
-                // A route without a service notices the pause only at the endpoint that it picks.
-                state.enforce_pause(&service);
-                self.lost.insert(service, now + LOST_PAUSE_MAX);
-            }
-        }
-    }
-
-    /// Ends the lost pauses that are no longer needed, or have lasted long enough. Applies the drains of hosts to expired instances.
-    pub fn review(&mut self, state: &mut State, now: Instant) {
+    /// Applies the drains of hosts to expired instances.
+    pub fn review(&self, state: &mut State) {
         self.drained_hosts.values().for_each(|addresses| state.forget_dropped_at(addresses));
-        self.lost.retain(|service, end| {
-            let lasts = now < *end && !state.has_healthy_endpoint(service);
-            if !lasts {
-                info!(service, "resumed");
-                state.set_pause(service, None);
-            }
-            lasts
-        });
     }
 
     /// Reports the requests that are still in flight. The workers must have the table of `state`.

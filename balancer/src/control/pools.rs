@@ -6,12 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use flux_records::PauseOwner;
-
 use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Policy};
-use super::record::{Deploys, PreviousTraffic, Traffic};
-use crate::pause::{Gaps, Mode, Pause, Pauses};
+use super::record::{Deploys, PreviousTraffic, Record, Traffic};
+use crate::pause::{Mode, Pause, Pauses, Wait};
 use crate::pool::{Pool, Split, Splits};
 use crate::route::{Routes, Selector};
 use crate::table::Table;
@@ -150,43 +148,39 @@ impl Pools {
         &self.table.pauses
     }
 
-    /// See [`Table::holds_for_replacement`].
-    pub fn holds_for_replacement(&self, service: &str) -> bool {
-        self.table.holds_for_replacement(service)
-    }
-
     /// Pauses or stops `service`, or resumes it if `mode` is `None`.
-    pub fn set_pause(&mut self, service: &str, mode: Option<(Mode, PauseOwner)>) {
+    pub fn set_pause(&mut self, service: &str, mode: Option<Mode>) {
         let pauses = Arc::make_mut(&mut self.table.pauses);
         let health_paths = pauses.remove(service).map(|pause| pause.health_paths).unwrap_or_default();
-        if let Some((mode, owner)) = mode {
-            pauses.insert(service.into(), Pause { mode, health_paths, owner, passes_calls: false });
+        if let Some(mode) = mode {
+            pauses.insert(service.into(), Pause { mode, health_paths });
         }
         self.touched.insert(service.into());
         self.is_current = false;
     }
 
-    /// Replaces [`Table::gaps`].
-    pub fn set_gaps(&mut self, gaps: &Gaps) {
-        if *self.table.gaps != *gaps {
-            self.table.gaps = Arc::new(gaps.clone());
-            self.is_current = false;
+    /// Sets or removes the entry of `service` in [`Table::waits`].
+    pub fn set_wait(&mut self, service: Arc<str>, wait: Option<Wait>) {
+        if self.table.waits.get(&service) == wait.as_ref() {
+            return;
         }
+        match wait {
+            Some(wait) => self.table.waits.insert_mut(service, wait),
+            None => _ = self.table.waits.remove_mut(&service),
+        }
+        self.is_current = false;
     }
 
-    /// Adds the health paths of the touched services to their pauses, and decides whether internal calls pass. A path outlasts
-    /// its instances, which may all be stopped during a pause.
+    /// Adds the health paths of the touched services to their pauses. A path outlasts its instances, which may all be
+    /// stopped during a pause.
     fn update_pauses(&mut self, endpoints: &EndpointSet, policy: &Policy) {
         for service in &self.touched {
             if !self.table.pauses.contains_key(service) {
                 continue;
             }
             let Some(pause) = Arc::make_mut(&mut self.table.pauses).get_mut(service) else { continue };
-            pause.passes_calls = false;
             for member in endpoints.matching(&Selector::of(service.clone())) {
-                pause.passes_calls |=
-                    pause.owner == PauseOwner::Deploy && member.record.is_being_checked && member.is_up();
-                pause.health_paths.extend(health_path(member, policy).map(|path| format!("/{path}")));
+                pause.health_paths.extend(health_path(&member.record, policy).map(|path| format!("/{path}")));
             }
         }
     }
@@ -239,7 +233,8 @@ impl Pools {
                 let deploy = deploy.filter(|it| !it.is_standby).cloned();
                 let mut split = Split { deploy, ..Split::new(rule, count, pool_of) };
                 if split.deploy.is_some() {
-                    let paths = endpoints.matching(&whole).filter_map(|member| health_path(member, policy));
+                    let paths =
+                        endpoints.matching(&whole).filter_map(|member| health_path(&member.record, policy));
                     split.health_paths = paths.map(|path| path.trim_end_matches('/').to_owned()).collect();
                 }
                 self.splits.insert(service.clone(), Arc::new(split));
@@ -332,9 +327,9 @@ impl Pools {
     }
 }
 
-/// Returns the path of the health check of `member`, without its first slash. Returns `None` for `/`.
-fn health_path<'a>(member: &'a EndpointState, policy: &'a Policy) -> Option<&'a str> {
-    let own = &member.record.health_path;
+/// Returns the path of the health check of `record`, without its first slash. Returns `None` for `/`.
+pub(super) fn health_path<'a>(record: &'a Record, policy: &'a Policy) -> Option<&'a str> {
+    let own = &record.health_path;
     let target = if own.is_empty() { &policy.health_path } else { own };
     Some(target.split('?').next()?.trim_start_matches('/')).filter(|path| !path.is_empty())
 }

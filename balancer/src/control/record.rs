@@ -8,6 +8,7 @@ use std::time::Duration;
 use flux_probe::Definition;
 pub use flux_probe::Kind as Probe;
 use flux_records::deadline::DrainDeadline;
+use flux_records::wait::Succession;
 
 use crate::pool::{Deploy, Protocol, Shares};
 
@@ -67,6 +68,9 @@ pub struct Record {
     /// Whether its supervisor has registered it before the end of a deploy's checks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_being_checked: bool,
+    /// Set if it is a supervisor's copy.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub succession: Option<Succession>,
     /// See [`flux_client::rotation::has_automatic_port`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_automatic_port: bool,
@@ -98,6 +102,11 @@ impl Record {
     /// Returns the deadline of its drains.
     pub fn deadline(&self) -> DrainDeadline {
         DrainDeadline::from_label(self.deadline.as_deref())
+    }
+
+    /// Whether it stops before its successor starts.
+    pub fn is_being_replaced(&self) -> bool {
+        self.succession.is_some_and(|succession| succession.is_planned)
     }
 
     /// Returns what the record says about its health check, apart from the path.

@@ -84,6 +84,11 @@ impl RouteSources {
         }
     }
 
+    /// Reads the tags of a record that is not in the catalog.
+    pub fn read_tags(&self, record: &mut Record) {
+        record.read_tags(&self.merged.formats());
+    }
+
     /// Whether the current routes have a default pool.
     pub fn has_default_pool(&self) -> bool {
         self.merged.routes.has_default_pool()
@@ -234,6 +239,7 @@ impl Control {
         services.extend(tagged.take_affected(&stored.take_changed_hosts()));
         for service in services {
             let mut records = self.state.records_of(&service);
+            records.extend(self.state.awaited_records(&service, &records));
             if !self.state.is_paused(&service) {
                 last_tagged.remove(&service);
             } else if records.iter().any(|record| record.tags.read().is_some()) {

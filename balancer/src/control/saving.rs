@@ -80,6 +80,7 @@ impl Control {
         }
         let wall_time = |at: Instant| SystemTime::now() - at.elapsed();
         saved.expired = self.state.expired().map(|(record, at)| (record.id.clone(), wall_time(at))).collect();
+        saved.vacancies = self.state.saved_vacancies(Instant::now());
         let (store, waiter) = (store.clone(), self.save_waiter.take());
         self.saving.spawn_blocking(move || {
             let begun = Instant::now();
@@ -116,6 +117,10 @@ impl Control {
             self.sources.withheld = std::mem::take(&mut saved.withheld_routes);
             self.internal.restore(std::mem::take(&mut saved.internal), std::mem::take(&mut saved.calls));
             self.pauses.restore(std::mem::take(&mut saved.pauses), &mut self.state);
+            for mut vacancy in std::mem::take(&mut saved.vacancies) {
+                self.sources.read_tags(&mut vacancy.record);
+                self.state.restore_vacancy(vacancy, Instant::now());
+            }
         }
         match loaded {
             Some(Ok(Some(saved))) if !saved.records.is_empty() => {

@@ -20,6 +20,8 @@ use tokio::sync::mpsc;
 
 use self::expired::{Evidence, Expired};
 use self::routed::Routed;
+pub use self::vacancies::SavedVacancy;
+use self::vacancies::Vacancies;
 use super::endpoint_set::EndpointSet;
 use super::endpoint_state::Verdict;
 use super::hosts::Hosts;
@@ -42,6 +44,7 @@ mod pauses;
 mod records;
 mod routed;
 mod routes;
+mod vacancies;
 
 #[cfg(test)]
 mod tests;
@@ -134,6 +137,7 @@ pub struct State {
     retagged: BTreeSet<Arc<str>>,
     routed: Routed,
     expired: Expired,
+    vacancies: Vacancies,
     /// Caches the forms of each service's traffic until the routes change.
     forms: HashMap<Arc<str>, Arc<[Form]>>,
     request_limits: RequestLimits,
@@ -165,6 +169,7 @@ impl State {
             retagged: BTreeSet::new(),
             routed: Routed::default(),
             expired: Expired::default(),
+            vacancies: Vacancies::default(),
             forms: HashMap::new(),
             request_limits: RequestLimits::new(),
             findings: None,
@@ -248,6 +253,8 @@ impl State {
         if changed {
             self.record_health_change(&ticket.id);
         }
+        // A new incarnation at an old address may pass its first probe without a change of the verdict.
+        self.vacancies.touched.insert(ticket.id.clone());
         self.remove_stale(&ticket.id, now);
     }
 
@@ -278,6 +285,7 @@ impl State {
             self.counted = Some(now);
             self.endpoints.count_requests(now);
             self.compare_endpoints(now);
+            self.expire_vacancies(now);
         }
         self.pools.tick(now);
         self.stop_unrouted_probes(now);
@@ -307,6 +315,7 @@ impl State {
                 _ => {}
             }
         }
+        self.review_vacancies(now);
     }
 
     /// Returns up to `max` due probes, most overdue first and those of slow endpoints last. The rest stay due. Each counts as running until its result
@@ -436,7 +445,10 @@ impl State {
 
     /// Replaces the running deploys.
     pub fn set_deploys(&mut self, deploys: Deploys) {
+        let stopping = self.deploys().iter().chain(&deploys).filter(|(_, deploy)| deploy.stops_first);
+        let services = Vec::from_iter(stopping.map(|(service, _)| Arc::from(service.as_str())));
         self.pools.set_deploys(deploys);
+        services.into_iter().for_each(|service| self.update_wait(service));
     }
 
     /// Returns the health changes since the last call.
@@ -470,6 +482,7 @@ impl State {
         self.obstacles.touch(id);
         if let Some(member) = self.endpoints.get(id) {
             self.pools.touch(member);
+            self.vacancies.touched.extend(member.record.succession.map(|_| member.endpoint.id.clone()));
         }
     }
 

@@ -20,6 +20,7 @@ use super::hosts::KnownAddresses;
 use super::internal::{Calls, Marks};
 use super::record::{Deploys, PreviousTraffic, Record, RequestLimits, Traffic};
 use super::route_history::RoutedServices;
+use super::state::SavedVacancy;
 pub use super::withheld::RouteRows;
 use super::withheld::Withheld;
 
@@ -86,6 +87,9 @@ pub struct Saved {
     /// When the lease expired, for those of `records` that are kept under `keepExpired`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub expired: BTreeMap<String, SystemTime>,
+    /// The copies for whose successors requests wait.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub vacancies: Vec<SavedVacancy>,
 }
 
 fn is_unknown(following: &Following) -> bool {
@@ -117,6 +121,7 @@ impl Saved {
             withheld_routes: Withheld::default(),
             routed: RoutedServices::new(),
             expired: BTreeMap::new(),
+            vacancies: Vec::new(),
         }
     }
 

@@ -1,8 +1,8 @@
 //! Applies the steps of the registry's feed.
 
-use std::collections::{BTreeSet, HashMap};
 use std::time::Instant;
 
+use failpoints::Bug;
 use flux_client::internal::Step;
 use tracing::info;
 
@@ -13,11 +13,13 @@ impl Control {
     /// Applies a step as a whole. No table is published in between, so the workers have only states that the registry had.
     pub(super) fn apply_step(&mut self, step: Step, now: Instant) {
         let Step { position, history_lost, instances, settings, routes, pauses } = step;
-        if let Some(settings) = settings {
+        let is_left_out =
+            failpoints::is(Bug::StepAppliedInPart) && self.position.is_some() && !instances.is_empty();
+        if let Some(settings) = settings.filter(|_| !is_left_out) {
             self.apply_settings(settings, &position.cluster_id, history_lost, now);
         }
         if let Some(update) = pauses
-            && self.pauses.apply(update, history_lost, &mut self.state, &mut self.pending_report)
+            && self.pauses.apply(update, &mut self.state, &mut self.pending_report)
         {
             self.save_before_acknowledging(now);
         }
@@ -48,9 +50,7 @@ impl Control {
         }
         self.unsaved |= !matches!(change, Change::Progress { .. });
         let is_reset = matches!(change, Change::Reset { .. });
-        let reverted = self.reverted_services(&change);
         self.apply_change(change, now);
-        self.pauses.hold_after_rollback(reverted, &mut self.state, now);
         if is_reset {
             self.leave_other_clusters(cluster_id, now);
             let ids = self.state.expired().map(|(record, _)| (record.id.clone(), record.incarnation));
@@ -69,15 +69,6 @@ impl Control {
             }
         }
         self.merge_routes(now);
-    }
-
-    /// Returns the services in which `change` brings back an earlier registration of an id, which may have been draining.
-    fn reverted_services(&self, change: &Change) -> Vec<String> {
-        let Change::Reset { records, .. } = change else { return Vec::new() };
-        let known: HashMap<_, _> = self.state.records().map(|it| (&it.id, it.incarnation)).collect();
-        let reverted =
-            records.iter().filter(|it| known.get(&it.id).is_some_and(|known| *known > it.incarnation));
-        Vec::from_iter(BTreeSet::from_iter(reverted.map(|it| it.service.clone())))
     }
 
     pub(super) fn apply_change(&mut self, mut change: Change, now: Instant) {

@@ -1,5 +1,5 @@
-//! Holds or refuses a request for a service that is paused or stopped. A held request has no endpoint, and its body
-//! stays unread.
+//! Holds or refuses a request for a service that is paused or stopped, or whose next copy is coming. A held request has no
+//! endpoint, and its body stays unread.
 
 use std::future::poll_fn;
 use std::net::IpAddr;
@@ -7,6 +7,7 @@ use std::sync::atomic::{Ordering, fence};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
+use flux_records::wait::WAIT_TIME_DEFAULT;
 use http::StatusCode;
 use prometheus::IntGauge;
 
@@ -15,8 +16,8 @@ use super::local_reply::{LocalReply, ReplyKind};
 use super::pick;
 use super::worker::Worker;
 use crate::clock;
-use crate::pause::Mode;
-use crate::pool::Endpoint;
+use crate::pause::{Mode, Pause, Wait};
+use crate::pool::{Endpoint, InFlight};
 use crate::telemetry::access::reason::Reason;
 
 /// How often a held request looks at its service and its client.
@@ -26,16 +27,20 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// once.
 const RELEASE_GAP: Duration = Duration::from_millis(1);
 
-/// The longest wait during a gap, which is that of a deploy's pause.
-const GAP_HOLD: Duration = Duration::from_secs(120);
+/// The body of a 503 when the route has no usable endpoint. Clients depend on this exact text.
+pub const NO_BACKEND: &str = "No healthy backend available";
+
+const PAUSED: &str = "The service is paused";
 
 /// The text for a stopped service without a message.
 const MAINTENANCE: &str = "This service is down for maintenance.";
 
 /// How a wait ends.
 pub enum Verdict {
-    /// The service takes requests again. It was paused with this limit on the wait.
+    /// The request need not or may not wait any longer. It may wait this long for a free slot.
     Resumed(Duration),
+    /// It is an internal call, and has this slot at a copy whose checks may be waiting for it.
+    ForCheck(InFlight),
     /// The service is paused or stopped, but not for this request, whose client has this address.
     Exempt(Option<IpAddr>),
     /// The request ends with this reply, and is counted as refused if there is a reason.
@@ -46,25 +51,24 @@ pub enum Verdict {
 
 /// Whether a request of `client` may use the slot that it has taken at `endpoint`.
 #[inline]
-pub fn admits(worker: &Worker, endpoint: &Endpoint, client: Option<IpAddr>, is_internal: bool) -> bool {
-    !endpoint.is_paused() || is_exempt(worker, &endpoint.service, client, is_internal)
+pub fn admits(worker: &Worker, endpoint: &Endpoint, client: Option<IpAddr>) -> bool {
+    !endpoint.is_paused() || is_exempt(worker, &endpoint.service, client)
 }
 
 #[cold]
-fn is_exempt(worker: &Worker, service: &str, client: Option<IpAddr>, is_internal: bool) -> bool {
+fn is_exempt(worker: &Worker, service: &str, client: Option<IpAddr>) -> bool {
     // Either a stricter pause counts the slot, or its table is visible here.
     fence(Ordering::SeqCst);
-    worker.table.latest().table.pauses.get(service).is_some_and(|pause| pause.passes(client, is_internal))
+    worker.table.latest().table.pauses.get(service).is_some_and(|pause| pause.exempts(client))
 }
 
-/// Whether the request has no endpoint, but can expect one from a host that is between two copies of `service`.
-pub fn is_in_gap(context: &RequestContext, service: &str) -> bool {
+/// Whether the request may wait for the next copy of `service`.
+pub fn may_await_copy(context: &RequestContext, service: &str) -> bool {
     let latest = context.worker.table.latest();
-    latest.table.awaits_copy(service)
-        || latest.table.gaps.contains(service) && !pick::has_healthy_endpoint(context, &[])
+    latest.table.waits.get(service).is_some_and(|wait| wait.lasts(context.metrics.started(), Instant::now()))
 }
 
-/// Waits until `service` resumes. `probed_path` is the path of a request that may be a health check.
+/// Waits until `service` resumes, and has the copy that is coming. `probed_path` is the path of a request that may be a health check.
 pub async fn wait(
     context: &mut RequestContext,
     service: &str,
@@ -73,37 +77,61 @@ pub async fn wait(
 ) -> Verdict {
     let (worker, since) = (context.worker.clone(), Instant::now());
     let (timer, mut place) = (worker.deadlines.add(), None::<Place>);
-    let (is_internal, mut max_hold) = (context.is_internal, Duration::ZERO);
+    let refuse = |reason, text| {
+        worker.local_metrics.reporter.refusals.count(service);
+        Verdict::Reply(Some(reason), LocalReply::plain(StatusCode::SERVICE_UNAVAILABLE, text))
+    };
+    let healthy = || Verdict::Reply(None, LocalReply::plain(StatusCode::OK, "OK"));
+    let mut slot_wait = Duration::ZERO;
     let verdict = poll_fn(|cx| {
         loop {
             if poll_client_left(cx).is_ready() {
                 return Poll::Ready(Verdict::ClientLeft);
             }
             let latest = worker.table.latest();
-            max_hold = match latest.table.pauses.get(service) {
-                None if is_in_gap(context, service) => GAP_HOLD,
-                None => return Poll::Ready(Verdict::Resumed(max_hold)),
-                Some(pause) => match &pause.mode {
-                    _ if pause.passes(client, is_internal) => return Poll::Ready(Verdict::Exempt(client)),
-                    _ if probed_path.is_some_and(|path| pause.health_paths.contains(path)) => {
-                        return Poll::Ready(Verdict::Reply(None, LocalReply::plain(StatusCode::OK, "OK")));
+            let (reason, text) = match latest.table.pauses.get(service) {
+                Some(pause) if pause.exempts(client) => return Poll::Ready(Verdict::Exempt(client)),
+                Some(pause) if probed_path.is_some_and(|path| pause.health_paths.contains(path)) => {
+                    return Poll::Ready(healthy());
+                }
+                Some(Pause { mode: Mode::Stopped { message, .. }, .. }) => {
+                    return Poll::Ready(stopped(message));
+                }
+                Some(Pause { mode: Mode::Paused { max_hold_ms }, .. }) => {
+                    slot_wait = Duration::from_millis(u64::from(*max_hold_ms));
+                    if since.elapsed() >= slot_wait {
+                        return Poll::Ready(refuse(Reason::Paused, PAUSED));
                     }
-                    Mode::Stopped { message, .. } => return Poll::Ready(stopped(message)),
-                    Mode::Paused { max_hold_ms } => Duration::from_millis(u64::from(*max_hold_ms)),
-                },
+                    (Reason::Paused, PAUSED)
+                }
+                None => {
+                    let wait = latest.table.waits.get(service);
+                    let is_served = latest.table.has_healthy_endpoint(service)
+                        && pick::has_healthy_endpoint(context, &[]);
+                    // The first interval lets the control task learn of the failure that has sent the request here.
+                    if since.elapsed() >= CHECK_INTERVAL / 2 && (is_served || wait.is_none()) {
+                        return Poll::Ready(Verdict::Resumed(slot_wait));
+                    }
+                    if let Some(wait) = wait {
+                        slot_wait = WAIT_TIME_DEFAULT;
+                        if probed_path.is_some_and(|path| wait.health_paths.contains(path)) {
+                            return Poll::Ready(healthy());
+                        }
+                        if let Some(verdict) = end_of_wait(context, service, wait) {
+                            return Poll::Ready(verdict);
+                        }
+                    }
+                    (Reason::NoEndpoint, NO_BACKEND)
+                }
             };
             place = place.take().or_else(|| Place::take(&worker));
-            if place.is_none() || since.elapsed() >= max_hold {
-                let reply = LocalReply::plain(StatusCode::SERVICE_UNAVAILABLE, "The service is paused");
-                return Poll::Ready(Verdict::Reply(Some(Reason::Paused), reply));
+            if place.is_none() {
+                return Poll::Ready(refuse(reason, text));
             }
             ready!(timer.poll(cx, clock::now() + CHECK_INTERVAL));
         }
     })
     .await;
-    if matches!(verdict, Verdict::Reply(Some(Reason::Paused), _)) {
-        worker.local_metrics.reporter.refusals.count(service);
-    }
     if matches!(verdict, Verdict::Resumed(_)) {
         let now = Instant::now();
         let release_at = worker.last_release.get().map_or(now, |last| last.max(now)) + RELEASE_GAP;
@@ -114,6 +142,18 @@ pub async fn wait(
         context.was_held(since.elapsed());
     }
     verdict
+}
+
+/// Returns the verdict if a request must stop waiting for a copy of `service`, although none is up.
+fn end_of_wait(context: &RequestContext, service: &str, wait: &Wait) -> Option<Verdict> {
+    if let Some(slot) = context.is_internal.then(|| pick::being_checked(context)).flatten() {
+        return Some(Verdict::ForCheck(slot));
+    }
+    if wait.lasts(context.metrics.started(), Instant::now()) {
+        return None;
+    }
+    context.worker.local_metrics.reporter.refusals.count(service);
+    Some(Verdict::Resumed(Duration::ZERO))
 }
 
 fn stopped(message: &str) -> Verdict {

@@ -197,6 +197,25 @@ pub fn has_healthy_endpoint(context: &RequestContext, tried: &[u64]) -> bool {
     })
 }
 
+/// Takes a slot at an endpoint of the route that [is being checked](Entry::is_being_checked).
+pub fn being_checked(context: &RequestContext) -> Option<InFlight> {
+    let (route, latest) = (context.route(), context.worker.table.latest());
+    let pools = route
+        .targets(context.target_draw)
+        .map(|target| context.local.table.pool(target.selector, &latest.table));
+    let mut checked = pools.flat_map(|pool| pool.entries()).filter(|entry| entry.is_being_checked);
+    checked.find_map(|entry| entry.endpoint.try_begin(route.load_balancing.requests_max))
+}
+
+/// Whether `endpoint` is a supervisor's copy that the latest table takes to be running.
+pub fn is_running_copy(context: &RequestContext, endpoint: &Endpoint) -> bool {
+    let latest = context.worker.table.latest();
+    let Some(pool) = latest.table.services.get(&endpoint.service) else { return false };
+    pool.index_of(endpoint.id_hash).map(|index| &pool.entries()[index]).is_some_and(|entry| {
+        entry.is_supervised && matches!(entry.health, HealthStatus::Up | HealthStatus::Unproven)
+    })
+}
+
 /// Whether the route has an endpoint that speaks HTTP/1.
 pub fn has_http1_endpoint(context: &RequestContext) -> bool {
     let latest = context.worker.table.latest();

@@ -11,7 +11,7 @@ use tracing::debug;
 
 use super::context::RequestContext;
 use super::local_reply::LocalReply;
-use super::pause::{self, Verdict};
+use super::pause::{self, NO_BACKEND, Verdict};
 use super::pick;
 use super::repetition::{self, Cause};
 use crate::net::deadline::Deadline;
@@ -21,8 +21,8 @@ use crate::telemetry::access::reason::Reason;
 use crate::upstream::binding::Bindings;
 use crate::upstream::retry::{Fault, RequestBody, RetryDecision, RetryState};
 
-/// The body of a 503 when the route has no usable endpoint. Clients depend on this exact text.
-const NO_BACKEND: &str = "No healthy backend available";
+/// How often a request waits for the control task to notice that a copy has crashed. That usually takes a millisecond.
+const CRASH_CHECKS_MAX: u8 = 5;
 
 /// The body of a 503 when the pending queue is full or the wait in it times out.
 const ALL_BUSY: &str = "All backends are at their request limit";
@@ -33,7 +33,7 @@ pub enum Selection {
     Endpoint(Arc<Endpoint>),
     /// Every endpoint is at its request limit, and the request is queued. Continue with [`UpstreamSelector::poll_queue`].
     Queued,
-    /// This service is paused or stopped. Wait for it, and continue with [`UpstreamSelector::after_pause`].
+    /// This service is paused or stopped, or its next copy is coming. Wait for it, and continue with [`UpstreamSelector::after_pause`].
     Paused(Arc<str>),
     /// The request ends with this reply.
     LocalReply(LocalReply),
@@ -50,6 +50,8 @@ pub struct UpstreamSelector {
     exempt_client: Option<IpAddr>,
     /// Set if a pause has held the request. It may then wait for a slot until this time.
     held_until: Option<Instant>,
+    /// See [`CRASH_CHECKS_MAX`].
+    crash_checks: u8,
 }
 
 /// A request's position in the pending queue.
@@ -80,6 +82,7 @@ impl UpstreamSelector {
             queued: None,
             exempt_client: None,
             held_until: None,
+            crash_checks: 0,
         }
     }
 
@@ -104,6 +107,7 @@ impl UpstreamSelector {
                 self.tried.clear();
                 self.held_until = Some(Instant::now() + max_hold);
             }
+            Verdict::ForCheck(slot) => return Some(self.start(context, Ok(slot))),
             Verdict::Exempt(client) => self.exempt_client = client,
             Verdict::Reply(reason, reply) => {
                 reason.into_iter().for_each(|reason| context.reject(reason));
@@ -115,14 +119,14 @@ impl UpstreamSelector {
     }
 
     /// Returns a service that the request must wait for: that of its drawn target or, if the route `has_no_endpoint`, any
-    /// that could give it one by resuming.
+    /// that could give it one by resuming or with its next copy.
     #[cold]
     fn paused_target(&self, context: &RequestContext, has_no_endpoint: bool) -> Option<Arc<str>> {
         let (routes, latest) = (&context.local.table.routes, context.worker.table.latest());
         let pauses = &latest.table.pauses;
         let holds = |service: &&Arc<str>| match pauses.get(*service) {
-            Some(pause) => !pause.passes(self.exempt_client, context.is_internal),
-            None => has_no_endpoint && pause::is_in_gap(context, service),
+            Some(pause) => !pause.exempts(self.exempt_client),
+            None => has_no_endpoint && pause::may_await_copy(context, service),
         };
         let mut targets =
             context.route().targets(context.target_draw).take(if has_no_endpoint { usize::MAX } else { 1 });
@@ -130,7 +134,7 @@ impl UpstreamSelector {
             Some(service) => Some(service).filter(holds).cloned(),
             None if has_no_endpoint => pauses
                 .keys()
-                .chain(latest.table.gaps.iter())
+                .chain(latest.table.waits.keys())
                 .filter(|service| !routes.is_only_named(service))
                 .find(holds)
                 .cloned(),
@@ -217,13 +221,25 @@ impl UpstreamSelector {
         fault: Fault,
         body: RequestBody,
     ) -> Option<Selection> {
+        // Nothing was sent, so the wait costs the request neither an attempt nor a token of the budget.
+        if fault == Fault::Connect && body != RequestBody::Consumed {
+            let has_used_up_attempts = self.tried.len() > 1 && !self.retry.allows(fault, body);
+            if (has_used_up_attempts || !pick::has_healthy_endpoint(context, &self.tried))
+                && let Some(service) = self.awaited_service(context, endpoint)
+            {
+                return Some(hold(context, service));
+            }
+        }
+        let decision = self.retry.after(fault, body);
+        let is_last =
+            decision == RetryDecision::Elsewhere && !pick::has_healthy_endpoint(context, &self.tried);
+        let awaited = is_last.then(|| self.awaited_service(context, endpoint)).flatten();
         // `None` stands for the endpoint that has just failed.
-        let other = match self.retry.after(fault, body) {
+        let other = match decision {
+            _ if awaited.is_some() => None,
             RetryDecision::GiveUp => return None,
             RetryDecision::Again => None,
             RetryDecision::ElsewhereOrAgain => pick::for_retry(context, endpoint, &self.tried).ok().map(Ok),
-            // Otherwise the stopped copies would use up the attempts of a request that can wait for the next one.
-            RetryDecision::Elsewhere if self.must_await_copy(context) => Some(Err(PickError::NoEndpoint)),
             RetryDecision::Elsewhere => {
                 let mut picked = pick::for_retry(context, endpoint, &self.tried);
                 // Any endpoint is better than an error: first a version on trial, and then an unhealthy one.
@@ -240,14 +256,22 @@ impl UpstreamSelector {
             return None;
         }
         repetition::begin(context, endpoint, Cause::Fault(fault));
+        if let Some(service) = awaited {
+            return Some(hold(context, service));
+        }
         // A retry at the same endpoint keeps its slot.
         let picked = other.or_else(|| context.metrics.end_attempt().map(Ok))?;
         Some(self.start(context, picked))
     }
 
-    /// Whether no healthy endpoint is left to try, and a pause or a gap promises another.
-    fn must_await_copy(&self, context: &RequestContext) -> bool {
-        self.paused_target(context, true).is_some() && !pick::has_healthy_endpoint(context, &self.tried)
+    /// Returns a service whose next copy is worth waiting for, after the request has failed at `endpoint`.
+    fn awaited_service(&mut self, context: &RequestContext, endpoint: &Endpoint) -> Option<Arc<str>> {
+        self.paused_target(context, true).or_else(|| {
+            let may_have_crashed =
+                self.crash_checks < CRASH_CHECKS_MAX && pick::is_running_copy(context, endpoint);
+            self.crash_checks += u8::from(may_have_crashed);
+            may_have_crashed.then(|| endpoint.service.clone())
+        })
     }
 
     /// Starts an attempt at the picked endpoint, or handles the lack of one.
@@ -259,14 +283,7 @@ impl UpstreamSelector {
             return hold(context, service);
         }
         match picked {
-            Ok(in_flight)
-                if !pause::admits(
-                    &context.worker,
-                    in_flight.endpoint(),
-                    self.exempt_client,
-                    context.is_internal,
-                ) =>
-            {
+            Ok(in_flight) if !pause::admits(&context.worker, in_flight.endpoint(), self.exempt_client) => {
                 hold(context, in_flight.endpoint().service.clone())
             }
             Ok(in_flight) => {

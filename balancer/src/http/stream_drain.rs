@@ -24,7 +24,7 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timer's setting while the endpoint is in service. The timer must be set for the worker to wake the task.
 const IN_SERVICE_RECHECK: Duration = Duration::from_secs(3600);
 
-/// The same while the control task has yet to decide about a TCP connection's drain, for which nothing wakes the task.
+/// The same while a draining copy still gets TCP connections. Nothing wakes the task when that ends.
 const HELD_DRAIN_RECHECK: Duration = Duration::from_millis(100);
 
 /// What a stream has to do.
@@ -156,8 +156,7 @@ impl StreamDrain {
         Ends {
             early: earliest([when_quiet(reconnect_at), when_idle, when_busy]),
             at_limit: times.map(|times| times.deadline),
-            // The pause of a replacement arrives before its drain.
-            is_provisional: held.is_none() && latest.table.holds_for_replacement(&endpoint.service),
+            is_provisional: false,
         }
     }
 }

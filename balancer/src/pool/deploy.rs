@@ -32,6 +32,9 @@ pub struct Deploy {
     /// Whether `new` is on standby behind the recorded version `old`. The phase is then closed.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_standby: bool,
+    /// Whether the old version stops before the new one starts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stops_first: bool,
 }
 
 /// Which requests the new version of a deploy gets.

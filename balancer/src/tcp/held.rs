@@ -13,7 +13,7 @@ use crate::http::worker::Worker;
 use crate::pool::{Endpoint, InFlight};
 use crate::table::local::LocalTable;
 
-/// How often a held connection looks for such a copy. The pause of a replacement arrives before its drain.
+/// How often a held connection looks for such a copy.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Returns a future that takes a slot at a draining endpoint of the route, other than those with a key in `tried`.
@@ -34,7 +34,7 @@ fn take_slot(worker: &Worker, local: &LocalTable, route: usize, tried: &[u64]) -
     let (route, latest) = (local.table.routes.get(route), worker.table.latest());
     let admits = |endpoint: &Endpoint| {
         endpoint.held_drain().is_some_and(|drain| drain.admits_connections)
-            && worker.table.latest().table.holds_for_replacement(&endpoint.service)
+            && !worker.table.latest().table.pauses.contains_key(&endpoint.service)
     };
     let entries =
         route.targets(0).flat_map(|target| local.table.pool(target.selector, &latest.table).entries());

@@ -69,11 +69,6 @@ pub fn is_retiring(instance: &Instance) -> bool {
     instance.status != Status::Up && instance.metadata.contains_key(RETIRING_KEY)
 }
 
-/// Returns a revision since which `instance`, which is not up, has not been up.
-pub fn out_of_rotation_since(instance: &Instance) -> u64 {
-    instance.metadata.get(RETIRING_KEY).and_then(|text| text.parse().ok()).unwrap_or(instance.mod_rev)
-}
-
 /// Like [`Registration::drain`] with the service's deadline, but for at most `limit`. With `force`, it ignores `min_ready`.
 /// Also returns the time that the drain was given.
 pub async fn retire(
@@ -91,11 +86,6 @@ pub async fn retire(
     };
     let result = drain_within(&client.dispatcher, &registration.instance().service, deadline, drain).await;
     (result, given.get())
-}
-
-/// Retires `instance` for its owner, regardless of `min_ready` and without waiting.
-pub async fn retire_now(client: &Client, instance: &Instance) -> Result<(), Error> {
-    call(client, client.dispatcher.retire(&instance.id, instance.reg_rev)).await.map(drop)
 }
 
 /// Joins the roster as the balancer `name`. `directory` identifies its state directory.

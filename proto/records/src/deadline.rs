@@ -16,9 +16,6 @@ impl DrainDeadline {
     /// The longest deadline that follows from a response timeout.
     const PENDING_MAX: Duration = Duration::from_mins(10);
 
-    /// The longest drain while requests are held. They wait for two minutes, and the next copy needs time to start.
-    pub const HELD_MAX: Duration = Duration::from_secs(90);
-
     /// Reads the value of [`DEADLINE_KEY`]. One that is not a duration gives the longest deadline, which cuts the least.
     pub fn from_label(label: Option<&str>) -> DrainDeadline {
         DrainDeadline(label.map(|text| humantime::parse_duration(text).unwrap_or(Self::MAX)))

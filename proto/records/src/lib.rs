@@ -26,17 +26,18 @@ mod table;
 #[cfg(test)]
 mod tests;
 mod version;
+pub mod wait;
 
 pub use self::cause::{Cause, route_refusal};
 pub use self::deploys::{DEPLOYS_JSON, recorded_version};
 pub use self::floating::FloatingAddress;
 pub use self::lost::LostBalancers;
 pub use self::notice::{ExpiredInstance, NOTICE_BYTES_MAX, Notice, NoticeKey, Topic};
-pub use self::pause::{Pause, PauseOwner};
+pub use self::pause::Pause;
 pub use self::placement::{Digests, Placement, PlacementRow, host_of_url};
 pub use self::release::{
     CHECKING_KEY, GENERATION_KEY, ON_AUTOMATIC_PORT, ON_FIXED_PORT, PinnedImage, ReleaseId,
     SUPERVISOR_ID_KEY, SUPERVISOR_KEY,
 };
-pub use self::table::{KEY_SEPARATOR, Limits, Table, UnknownTable};
+pub use self::table::{HOST_PREFIX, KEY_SEPARATOR, Limits, Table, UnknownTable};
 pub use self::version::{VERSION_BYTES_MAX, check_version};

@@ -33,14 +33,10 @@ impl LostBalancers {
         Some(LostBalancers { names, are_all })
     }
 
-    /// Returns why the copies must not be replaced now. `cannot_keep` says why the old ones cannot keep running, if so.
-    pub fn objection(&self, cannot_keep: Option<&str>) -> Option<String> {
-        let names = &self.names;
-        let cause = if self.are_all {
-            format!("no balancer is connected, and {names} may still use the old copies")
-        } else {
-            format!("the registry has lost {names}, which may still use the old copies, and {}", cannot_keep?)
-        };
-        Some(format!("{cause}; {}", LostBalancers::REMEDY))
+    /// Returns why the copies must not be replaced now: no balancer could check the new ones, or send requests to them.
+    pub fn objection(&self) -> Option<String> {
+        let (names, remedy) = (&self.names, LostBalancers::REMEDY);
+        self.are_all
+            .then(|| format!("no balancer is connected, and {names} may still use the old copies; {remedy}"))
     }
 }

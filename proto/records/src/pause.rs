@@ -25,30 +25,7 @@ pub enum Pause<Range = String> {
     },
 }
 
-/// The owner of a pause. The owner has paused the service, and must resume it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PauseOwner {
-    /// `service pause` or `service stop`.
-    Operator,
-    /// The registry's leader, for a deploy or for a supervisor that asks for it.
-    Deploy,
-}
-
-impl PauseOwner {
-    /// Returns the owner of a row.
-    pub fn of(row: &[u8]) -> PauseOwner {
-        if row == Pause::OF_DEPLOY { PauseOwner::Deploy } else { PauseOwner::Operator }
-    }
-}
-
 impl Pause {
-    /// The row of a pause that belongs to a deploy. Balancers read it as any other.
-    pub const OF_DEPLOY: &'static [u8] = br#"{"deploy":true,"maxHoldMs":120000,"state":"paused"}"#;
-
-    /// Follows a service's name in the key of a row that marks a *gap*: a host has stopped its copies, and is about to start
-    /// others. Only the requests that find no instance wait.
-    pub const GAP_SUFFIX: &'static str = "\tgap";
-
     /// Returns the value of the row, which is JSON with sorted keys. Rows are compared as bytes, so another order would
     /// turn a repeated pause into a change.
     pub fn encode(&self) -> Vec<u8> {

@@ -61,9 +61,10 @@ pub struct Placement {
     /// Whether a new leader has yet to hear from the host, so that its copies are unknown. This ends within 8 s.
     #[serde(default)]
     pub unreported: bool,
-    /// Describes the replaced copies that it keeps running for lost balancers, or is empty.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub kept: String,
+    /// Whether it has stopped its copies in order to start new ones. Only the leader knows that.
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub is_between_copies: bool,
     /// How often its copies have exited and been started again in the last ten minutes.
     #[serde(default)]
     pub restarts: u32,

@@ -54,8 +54,6 @@ pub struct Orders {
     pub delays_start: bool,
     /// Only the candidate may run, because the deploy stops the old version first.
     pub stops_old: bool,
-    /// The response to [`SupervisorState::wants_pause`]: the balancers hold the requests, or other hosts serve them.
-    pub may_stop: bool,
     /// The candidate is an earlier version. Its remaining copies serve again, and it is neither pulled nor checked.
     pub is_rollback: bool,
     /// If not 0, a renewal pulls no tag. It returns to the image that this deploy or a later one has replaced.
@@ -66,8 +64,6 @@ pub struct Orders {
     pub checks: Checks,
     /// Whether a check may get a status from 400 to 499.
     pub allow_status_change: bool,
-    /// A replaced copy keeps running until every balancer has seen its drain.
-    pub keeps_copies: bool,
     /// The lost balancers, unless the running deploy ignores them.
     pub lost: Option<LostBalancers>,
     /// The release that goes with the recorded version. A supervisor whose copies are of an earlier one replaces them.
@@ -76,8 +72,6 @@ pub struct Orders {
     pub next: Option<ReleaseId>,
     /// The candidate is `next`, with the version that the supervisor already runs.
     pub renews: bool,
-    /// Whether the balancers hold the service's requests for the deploy or for a supervisor.
-    pub is_paused: bool,
     /// No other host has checked the candidate. A failed check counts, even if the old copy's responses have been lost.
     pub checks_first: bool,
     /// The task whose `--before-deploy` must be stopped, or 0.
@@ -192,14 +186,16 @@ pub struct SupervisorState {
     pub has_started: bool,
     /// Its latest task.
     pub task: Option<TaskReport>,
-    /// It is about to stop its copies before it starts new ones, or has done so, for a restart or a reload.
-    pub wants_pause: bool,
+    /// It stops its copies before it starts new ones, for a restart or a reload, and those are not ready yet.
+    #[serde(rename = "wants_pause")]
+    pub is_between_copies: bool,
     /// What the result of the running deploy must say about this host.
     pub notes: Vec<String>,
     /// The last lines of the copy or task that has failed in the running deploy. The registry never stores them on disk.
     pub output: String,
-    /// Whether it obeys [`Orders::keeps_copies`].
-    pub can_keep: bool,
+    /// Whether it is of 0.1.6, and so neither announces a successor nor relays a port. No deploy starts while it reports.
+    #[serde(rename = "can_keep")]
+    pub is_outdated: bool,
     /// Always true. A leader of 0.1.6 leaves a supervisor without it out of restarts.
     pub can_renew: bool,
     /// The image of the release that should serve.
@@ -301,8 +297,6 @@ pub enum CopyState {
     Failed,
     /// It is draining or stopping.
     Stopping,
-    /// It is drained, and keeps running for the lost balancers that the detail names.
-    Kept,
 }
 
 /// One copy of a supervisor's program.
@@ -333,17 +327,6 @@ impl CopyReport {
     pub fn detail(mut self, detail: impl Into<String>) -> CopyReport {
         self.detail = detail.into();
         self
-    }
-
-    /// Describes an entry in the state [`CopyState::Kept`], such as `2 old copies of v1 running for edge-1`.
-    #[doc(hidden)]
-    pub fn describe_kept(&self) -> String {
-        let copies = match self.count() {
-            1 => "1 old copy".to_owned(),
-            count => format!("{count} old copies"),
-        };
-        let of = if self.version.is_empty() { String::new() } else { format!(" of {}", self.version) };
-        format!("{copies}{of} running for {}", self.detail)
     }
 
     /// Returns the number of copies that this entry stands for.

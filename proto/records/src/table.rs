@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 /// Ends the service's name in a key. A name has no control characters.
 pub const KEY_SEPARATOR: char = '\t';
 
+/// Starts the key of a host's row in [`Table::Hosts`], and the host's name follows.
+pub const HOST_PREFIX: &str = "host/";
+
 /// A table. The log and snapshots store a variant's position, so a new one goes at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Table {

@@ -2462,7 +2462,7 @@ pub struct AbsentBalancer {
     /// The time since then.
     #[prost(uint64, tag = "5")]
     pub absent_ms: u64,
-    /// Whether supervisors keep the old copies that it knows. That ends after a day, and once its host is drained.
+    /// Whether it may still send requests to the copies that it knows. That ends after a day, and once its host is drained.
     #[prost(bool, tag = "6")]
     pub keeps_copies: bool,
 }
@@ -3032,9 +3032,9 @@ pub struct BarrierResponse {
     /// The seconds that are left of `min_drain_ms`, rounded up.
     #[prost(uint32, tag = "8")]
     pub min_drain_left_s: u32,
-    /// The names of the stopped balancers, which a drain passes over.
+    /// In a drain, the IP addresses of the balancers that have not applied it, including the stopped ones.
     #[prost(string, repeated, tag = "9")]
-    pub stopped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    pub unaware: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Nested message and enum types in `BarrierResponse`.
 pub mod barrier_response {
@@ -5916,7 +5916,7 @@ pub struct StartDeployRequest {
     /// response has `queued_behind`, repeat the call within 10 s, with the same `request_id`.
     #[prost(uint32, optional, tag = "19")]
     pub queued_ms: ::core::option::Option<u32>,
-    /// Go ahead although no balancer is connected, or although the old copies cannot keep running for a lost balancer.
+    /// Go ahead although no balancer is connected.
     /// Without it, such a call fails with FAILED_PRECONDITION, reason LOST_BALANCERS.
     #[prost(bool, tag = "20")]
     pub ignore_lost_balancers: bool,
@@ -6276,7 +6276,7 @@ pub struct FollowRequest {
     /// Its latest task.
     #[prost(message, optional, tag = "13")]
     pub task: ::core::option::Option<FollowerTaskReport>,
-    /// It is about to stop its copies before it starts new ones, or has done so, for a restart or a reload.
+    /// It stops its copies before it starts new ones, for a restart or a reload, and those are not ready yet.
     #[prost(bool, tag = "14")]
     pub wants_pause: bool,
     /// What the result of the deploy must say about this host. The first 8 are kept, with 256 bytes each.
@@ -6285,7 +6285,7 @@ pub struct FollowRequest {
     /// The output of the copy or task that has failed in the deploy. The last 20 lines are kept, up to 8 KiB.
     #[prost(string, tag = "16")]
     pub output: ::prost::alloc::string::String,
-    /// Whether it can keep a replaced copy running for a lost balancer.
+    /// Only a supervisor of 0.1.6 sets it. No deploy starts while such a supervisor reports.
     #[prost(bool, tag = "17")]
     pub can_keep: bool,
     /// Whether it obeys `FollowerOrders.recorded` and the fields after that.
@@ -6462,8 +6462,6 @@ pub mod follower_copy {
         /// It could not start, or has exited.
         Failed = 3,
         Stopping = 4,
-        /// It is drained, and keeps running for the balancers that `detail` names. Only with `FollowerOrders.keeps_copies`.
-        Kept = 5,
     }
     impl State {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -6477,7 +6475,6 @@ pub mod follower_copy {
                 Self::Ready => "READY",
                 Self::Failed => "FAILED",
                 Self::Stopping => "STOPPING",
-                Self::Kept => "KEPT",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -6488,7 +6485,6 @@ pub mod follower_copy {
                 "READY" => Some(Self::Ready),
                 "FAILED" => Some(Self::Failed),
                 "STOPPING" => Some(Self::Stopping),
-                "KEPT" => Some(Self::Kept),
                 _ => None,
             }
         }
@@ -6524,9 +6520,6 @@ pub struct FollowerOrders {
     /// Only the candidate may run.
     #[prost(bool, tag = "3")]
     pub stops_old: bool,
-    /// The response to `wants_pause`: the balancers hold the requests, or other hosts serve them.
-    #[prost(bool, tag = "4")]
-    pub may_stop: bool,
     /// The candidate is an earlier version. Its remaining copies serve again, and it is neither pulled nor checked.
     #[prost(bool, tag = "5")]
     pub is_rollback: bool,
@@ -6543,9 +6536,6 @@ pub struct FollowerOrders {
     /// If not 0, no tag is pulled. It returns to the image that this deploy or a later one has replaced.
     #[prost(uint64, tag = "10")]
     pub reverts: u64,
-    /// A replaced copy keeps running until every balancer has seen its drain.
-    #[prost(bool, tag = "11")]
-    pub keeps_copies: bool,
     /// Names the lost balancers that a reload or a task must consider, or is empty.
     #[prost(string, tag = "12")]
     pub lost_balancers: ::prost::alloc::string::String,
@@ -6562,9 +6552,6 @@ pub struct FollowerOrders {
     /// metadata, under `flux-generation`.
     #[prost(bool, tag = "16")]
     pub renews: bool,
-    /// Whether the balancers hold the service's requests for the deploy or for a supervisor.
-    #[prost(bool, tag = "17")]
-    pub is_paused: bool,
     /// No other host has checked the candidate. A failed check counts, even if the old copy's responses have been lost.
     #[prost(bool, tag = "18")]
     pub checks_first: bool,
@@ -6709,9 +6696,6 @@ pub struct Placement {
     /// Whether a new leader has yet to hear from the host, so that its copies are unknown. This ends within 8 s.
     #[prost(bool, tag = "9")]
     pub unreported: bool,
-    /// Describes the replaced copies that it keeps running for lost balancers, or is empty.
-    #[prost(string, tag = "10")]
-    pub kept: ::prost::alloc::string::String,
     /// How often the copies of its current release have exited or failed to start in the last ten minutes.
     #[prost(uint32, tag = "11")]
     pub restarts: u32,

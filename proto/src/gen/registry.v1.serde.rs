@@ -3259,7 +3259,7 @@ impl serde::Serialize for BarrierResponse {
         if self.min_drain_left_s != 0 {
             len += 1;
         }
-        if !self.stopped.is_empty() {
+        if !self.unaware.is_empty() {
             len += 1;
         }
         let mut struct_ser = serializer.serialize_struct("registry.v1.BarrierResponse", len)?;
@@ -3289,8 +3289,8 @@ impl serde::Serialize for BarrierResponse {
         if self.min_drain_left_s != 0 {
             struct_ser.serialize_field("minDrainLeftS", &self.min_drain_left_s)?;
         }
-        if !self.stopped.is_empty() {
-            struct_ser.serialize_field("stopped", &self.stopped)?;
+        if !self.unaware.is_empty() {
+            struct_ser.serialize_field("unaware", &self.unaware)?;
         }
         struct_ser.end()
     }
@@ -3311,7 +3311,7 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
             "budget",
             "min_drain_left_s",
             "minDrainLeftS",
-            "stopped",
+            "unaware",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -3324,7 +3324,7 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
             Warnings,
             Budget,
             MinDrainLeftS,
-            Stopped,
+            Unaware,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -3355,7 +3355,7 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
                             "warnings" => Ok(GeneratedField::Warnings),
                             "budget" => Ok(GeneratedField::Budget),
                             "minDrainLeftS" | "min_drain_left_s" => Ok(GeneratedField::MinDrainLeftS),
-                            "stopped" => Ok(GeneratedField::Stopped),
+                            "unaware" => Ok(GeneratedField::Unaware),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -3383,7 +3383,7 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
                 let mut warnings__ = None;
                 let mut budget__ = None;
                 let mut min_drain_left_s__ = None;
-                let mut stopped__ = None;
+                let mut unaware__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Header => {
@@ -3438,11 +3438,11 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
-                        GeneratedField::Stopped => {
-                            if stopped__.is_some() {
-                                return Err(serde::de::Error::duplicate_field("stopped"));
+                        GeneratedField::Unaware => {
+                            if unaware__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("unaware"));
                             }
-                            stopped__ = Some(map_.next_value()?);
+                            unaware__ = Some(map_.next_value()?);
                         }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
@@ -3458,7 +3458,7 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
                     warnings: warnings__.unwrap_or_default(),
                     budget: budget__,
                     min_drain_left_s: min_drain_left_s__.unwrap_or_default(),
-                    stopped: stopped__.unwrap_or_default(),
+                    unaware: unaware__.unwrap_or_default(),
                 })
             }
         }
@@ -10512,7 +10512,6 @@ impl serde::Serialize for follower_copy::State {
             Self::Ready => "READY",
             Self::Failed => "FAILED",
             Self::Stopping => "STOPPING",
-            Self::Kept => "KEPT",
         };
         serializer.serialize_str(variant)
     }
@@ -10529,7 +10528,6 @@ impl<'de> serde::Deserialize<'de> for follower_copy::State {
             "READY",
             "FAILED",
             "STOPPING",
-            "KEPT",
         ];
 
         struct GeneratedVisitor;
@@ -10575,7 +10573,6 @@ impl<'de> serde::Deserialize<'de> for follower_copy::State {
                     "READY" => Ok(follower_copy::State::Ready),
                     "FAILED" => Ok(follower_copy::State::Failed),
                     "STOPPING" => Ok(follower_copy::State::Stopping),
-                    "KEPT" => Ok(follower_copy::State::Kept),
                     _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
                 }
             }
@@ -10712,9 +10709,6 @@ impl serde::Serialize for FollowerOrders {
         if self.stops_old {
             len += 1;
         }
-        if self.may_stop {
-            len += 1;
-        }
         if self.is_rollback {
             len += 1;
         }
@@ -10733,9 +10727,6 @@ impl serde::Serialize for FollowerOrders {
         if self.reverts != 0 {
             len += 1;
         }
-        if self.keeps_copies {
-            len += 1;
-        }
         if !self.lost_balancers.is_empty() {
             len += 1;
         }
@@ -10749,9 +10740,6 @@ impl serde::Serialize for FollowerOrders {
             len += 1;
         }
         if self.renews {
-            len += 1;
-        }
-        if self.is_paused {
             len += 1;
         }
         if self.checks_first {
@@ -10776,9 +10764,6 @@ impl serde::Serialize for FollowerOrders {
         if self.stops_old {
             struct_ser.serialize_field("stopsOld", &self.stops_old)?;
         }
-        if self.may_stop {
-            struct_ser.serialize_field("mayStop", &self.may_stop)?;
-        }
         if self.is_rollback {
             struct_ser.serialize_field("isRollback", &self.is_rollback)?;
         }
@@ -10799,9 +10784,6 @@ impl serde::Serialize for FollowerOrders {
             #[allow(clippy::needless_borrows_for_generic_args)]
             struct_ser.serialize_field("reverts", ToString::to_string(&self.reverts).as_str())?;
         }
-        if self.keeps_copies {
-            struct_ser.serialize_field("keepsCopies", &self.keeps_copies)?;
-        }
         if !self.lost_balancers.is_empty() {
             struct_ser.serialize_field("lostBalancers", &self.lost_balancers)?;
         }
@@ -10816,9 +10798,6 @@ impl serde::Serialize for FollowerOrders {
         }
         if self.renews {
             struct_ser.serialize_field("renews", &self.renews)?;
-        }
-        if self.is_paused {
-            struct_ser.serialize_field("isPaused", &self.is_paused)?;
         }
         if self.checks_first {
             struct_ser.serialize_field("checksFirst", &self.checks_first)?;
@@ -10849,8 +10828,6 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
             "delaysStart",
             "stops_old",
             "stopsOld",
-            "may_stop",
-            "mayStop",
             "is_rollback",
             "isRollback",
             "standby",
@@ -10860,8 +10837,6 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
             "allow_status_change",
             "allowStatusChange",
             "reverts",
-            "keeps_copies",
-            "keepsCopies",
             "lost_balancers",
             "lostBalancers",
             "all_balancers_lost",
@@ -10869,8 +10844,6 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
             "recorded",
             "next",
             "renews",
-            "is_paused",
-            "isPaused",
             "checks_first",
             "checksFirst",
             "aborted_task",
@@ -10884,20 +10857,17 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
             Task,
             DelaysStart,
             StopsOld,
-            MayStop,
             IsRollback,
             Standby,
             Checks,
             NoChecks,
             AllowStatusChange,
             Reverts,
-            KeepsCopies,
             LostBalancers,
             AllBalancersLost,
             Recorded,
             Next,
             Renews,
-            IsPaused,
             ChecksFirst,
             AbortedTask,
             Working,
@@ -10927,20 +10897,17 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                             "task" => Ok(GeneratedField::Task),
                             "delaysStart" | "delays_start" => Ok(GeneratedField::DelaysStart),
                             "stopsOld" | "stops_old" => Ok(GeneratedField::StopsOld),
-                            "mayStop" | "may_stop" => Ok(GeneratedField::MayStop),
                             "isRollback" | "is_rollback" => Ok(GeneratedField::IsRollback),
                             "standby" => Ok(GeneratedField::Standby),
                             "checks" => Ok(GeneratedField::Checks),
                             "noChecks" | "no_checks" => Ok(GeneratedField::NoChecks),
                             "allowStatusChange" | "allow_status_change" => Ok(GeneratedField::AllowStatusChange),
                             "reverts" => Ok(GeneratedField::Reverts),
-                            "keepsCopies" | "keeps_copies" => Ok(GeneratedField::KeepsCopies),
                             "lostBalancers" | "lost_balancers" => Ok(GeneratedField::LostBalancers),
                             "allBalancersLost" | "all_balancers_lost" => Ok(GeneratedField::AllBalancersLost),
                             "recorded" => Ok(GeneratedField::Recorded),
                             "next" => Ok(GeneratedField::Next),
                             "renews" => Ok(GeneratedField::Renews),
-                            "isPaused" | "is_paused" => Ok(GeneratedField::IsPaused),
                             "checksFirst" | "checks_first" => Ok(GeneratedField::ChecksFirst),
                             "abortedTask" | "aborted_task" => Ok(GeneratedField::AbortedTask),
                             "working" => Ok(GeneratedField::Working),
@@ -10967,20 +10934,17 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                 let mut task__ = None;
                 let mut delays_start__ = None;
                 let mut stops_old__ = None;
-                let mut may_stop__ = None;
                 let mut is_rollback__ = None;
                 let mut standby__ = None;
                 let mut checks__ = None;
                 let mut no_checks__ = None;
                 let mut allow_status_change__ = None;
                 let mut reverts__ = None;
-                let mut keeps_copies__ = None;
                 let mut lost_balancers__ = None;
                 let mut all_balancers_lost__ = None;
                 let mut recorded__ = None;
                 let mut next__ = None;
                 let mut renews__ = None;
-                let mut is_paused__ = None;
                 let mut checks_first__ = None;
                 let mut aborted_task__ = None;
                 let mut working__ = None;
@@ -11004,12 +10968,6 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                                 return Err(serde::de::Error::duplicate_field("stopsOld"));
                             }
                             stops_old__ = Some(map_.next_value()?);
-                        }
-                        GeneratedField::MayStop => {
-                            if may_stop__.is_some() {
-                                return Err(serde::de::Error::duplicate_field("mayStop"));
-                            }
-                            may_stop__ = Some(map_.next_value()?);
                         }
                         GeneratedField::IsRollback => {
                             if is_rollback__.is_some() {
@@ -11049,12 +11007,6 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
-                        GeneratedField::KeepsCopies => {
-                            if keeps_copies__.is_some() {
-                                return Err(serde::de::Error::duplicate_field("keepsCopies"));
-                            }
-                            keeps_copies__ = Some(map_.next_value()?);
-                        }
                         GeneratedField::LostBalancers => {
                             if lost_balancers__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("lostBalancers"));
@@ -11084,12 +11036,6 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                                 return Err(serde::de::Error::duplicate_field("renews"));
                             }
                             renews__ = Some(map_.next_value()?);
-                        }
-                        GeneratedField::IsPaused => {
-                            if is_paused__.is_some() {
-                                return Err(serde::de::Error::duplicate_field("isPaused"));
-                            }
-                            is_paused__ = Some(map_.next_value()?);
                         }
                         GeneratedField::ChecksFirst => {
                             if checks_first__.is_some() {
@@ -11126,20 +11072,17 @@ impl<'de> serde::Deserialize<'de> for FollowerOrders {
                     task: task__,
                     delays_start: delays_start__.unwrap_or_default(),
                     stops_old: stops_old__.unwrap_or_default(),
-                    may_stop: may_stop__.unwrap_or_default(),
                     is_rollback: is_rollback__.unwrap_or_default(),
                     standby: standby__.unwrap_or_default(),
                     checks: checks__.unwrap_or_default(),
                     no_checks: no_checks__.unwrap_or_default(),
                     allow_status_change: allow_status_change__.unwrap_or_default(),
                     reverts: reverts__.unwrap_or_default(),
-                    keeps_copies: keeps_copies__.unwrap_or_default(),
                     lost_balancers: lost_balancers__.unwrap_or_default(),
                     all_balancers_lost: all_balancers_lost__.unwrap_or_default(),
                     recorded: recorded__,
                     next: next__,
                     renews: renews__.unwrap_or_default(),
-                    is_paused: is_paused__.unwrap_or_default(),
                     checks_first: checks_first__.unwrap_or_default(),
                     aborted_task: aborted_task__.unwrap_or_default(),
                     working: working__.unwrap_or_default(),
@@ -26015,9 +25958,6 @@ impl serde::Serialize for Placement {
         if self.unreported {
             len += 1;
         }
-        if !self.kept.is_empty() {
-            len += 1;
-        }
         if self.restarts != 0 {
             len += 1;
         }
@@ -26064,9 +26004,6 @@ impl serde::Serialize for Placement {
         if self.unreported {
             struct_ser.serialize_field("unreported", &self.unreported)?;
         }
-        if !self.kept.is_empty() {
-            struct_ser.serialize_field("kept", &self.kept)?;
-        }
         if self.restarts != 0 {
             struct_ser.serialize_field("restarts", &self.restarts)?;
         }
@@ -26104,7 +26041,6 @@ impl<'de> serde::Deserialize<'de> for Placement {
             "ready",
             "problem",
             "unreported",
-            "kept",
             "restarts",
             "blocks_deploys",
             "blocksDeploys",
@@ -26127,7 +26063,6 @@ impl<'de> serde::Deserialize<'de> for Placement {
             Ready,
             Problem,
             Unreported,
-            Kept,
             Restarts,
             BlocksDeploys,
             Digests,
@@ -26165,7 +26100,6 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             "ready" => Ok(GeneratedField::Ready),
                             "problem" => Ok(GeneratedField::Problem),
                             "unreported" => Ok(GeneratedField::Unreported),
-                            "kept" => Ok(GeneratedField::Kept),
                             "restarts" => Ok(GeneratedField::Restarts),
                             "blocksDeploys" | "blocks_deploys" => Ok(GeneratedField::BlocksDeploys),
                             "digests" => Ok(GeneratedField::Digests),
@@ -26200,7 +26134,6 @@ impl<'de> serde::Deserialize<'de> for Placement {
                 let mut ready__ = None;
                 let mut problem__ = None;
                 let mut unreported__ = None;
-                let mut kept__ = None;
                 let mut restarts__ = None;
                 let mut blocks_deploys__ = None;
                 let mut digests__ = None;
@@ -26267,12 +26200,6 @@ impl<'de> serde::Deserialize<'de> for Placement {
                             }
                             unreported__ = Some(map_.next_value()?);
                         }
-                        GeneratedField::Kept => {
-                            if kept__.is_some() {
-                                return Err(serde::de::Error::duplicate_field("kept"));
-                            }
-                            kept__ = Some(map_.next_value()?);
-                        }
                         GeneratedField::Restarts => {
                             if restarts__.is_some() {
                                 return Err(serde::de::Error::duplicate_field("restarts"));
@@ -26328,7 +26255,6 @@ impl<'de> serde::Deserialize<'de> for Placement {
                     ready: ready__.unwrap_or_default(),
                     problem: problem__.unwrap_or_default(),
                     unreported: unreported__.unwrap_or_default(),
-                    kept: kept__.unwrap_or_default(),
                     restarts: restarts__.unwrap_or_default(),
                     blocks_deploys: blocks_deploys__.unwrap_or_default(),
                     digests: digests__,

@@ -70,7 +70,7 @@ pub use lookup::fold_name;
 use lookup::{ForeignIndex, Index};
 pub use metadata::Metadata;
 use migrate::Rule;
-pub use migrate::{decode_outcome, decode_proposal};
+pub use migrate::{decode_outcome, decode_proposal, is_leftover_hold};
 use retired::Retired;
 use revisions::ServiceRevisions;
 pub use roster::{PARTICIPANTS_MAX, Participant, Roster};

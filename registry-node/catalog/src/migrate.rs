@@ -4,12 +4,14 @@
 //! by which the entries of a lower level are applied. The frozen structs are in `codec` and `snapshot`, because the current
 //! layouts and the catalog hash are made of them too.
 
+mod holds;
 mod host_drains;
 mod replay;
 
 use registry_envelope::{self as envelope, Kind};
 use serde::de::DeserializeOwned;
 
+pub use self::holds::is_leftover_hold;
 pub(crate) use self::replay::Rule;
 use crate::{
     Catalog, Event, Outcome, Proposal, Provenance,

@@ -62,7 +62,7 @@ pub enum Error {
         /// Names the route and the remedy.
         why: String,
     },
-    /// A deploy or restart would take away the copies that a lost balancer uses.
+    /// No balancer is connected that could take part in a deploy or restart.
     #[error("{why}")]
     LostBalancers {
         /// Names the balancers and the remedy.

@@ -411,7 +411,8 @@ impl Inner {
                 let goal = barrier.goal(catalog, &mut removed_at);
                 let mut goal = goal.inspect_err(|failure| log.failed(tracker, barrier, failure, now))?;
                 goal.min_drain_left = min_drain_left;
-                let verdict = tracker.verdict(&goal, now);
+                let mut verdict = tracker.verdict(&goal, now);
+                verdict.unaware = tracker.unaware_of(&goal, catalog);
                 log.set_goal(barrier, &goal, now);
                 log.responded(tracker, barrier, verdict.holds, now);
                 Ok((verdict, goal))

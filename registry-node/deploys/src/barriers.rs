@@ -45,7 +45,8 @@ pub use self::{
 /// A participant is unreachable after this much silence, which is three missed acknowledgements. One that acknowledges
 /// rarely, as it must over a slow link, gets that many of its own intervals.
 pub const UNREACHABLE_AFTER: Duration = Duration::from_secs(3);
-/// A balancer is removed from the roster after this much silence. Until then, supervisors keep the copies that it knows.
+/// A balancer is removed from the roster after this much silence. Until then, drains name it, so that supervisors
+/// relay the ports that it knows.
 pub const REMOVE_AFTER: Duration = Duration::from_hours(24);
 /// A longer gap between two ticks means that the leader could not receive acknowledgements.
 const STALL: Duration = Duration::from_secs(1);

@@ -19,6 +19,8 @@ impl EndpointState {
             keeps_sessions: self.sessions.is_some(),
             is_routed: self.is_routed,
             is_expired: self.expired_at.is_some(),
+            is_supervised: self.record.succession.is_some(),
+            is_being_checked: self.record.is_being_checked && self.is_probed() && self.passes_checks(),
             ..Entry::new(self.endpoint.clone(), weight, health, why)
         }
     }
@@ -43,6 +45,9 @@ impl EndpointState {
                 return (HealthStatus::Maintenance, "marked for maintenance in the registry".into());
             }
             InstanceStatus::Serve if !self.is_routed => return (HealthStatus::Unproven, "not routed".into()),
+            InstanceStatus::Serve if self.record.is_being_checked => {
+                return (HealthStatus::Maintenance, "its supervisor is still checking it".into());
+            }
             InstanceStatus::Serve => {}
         }
         let health = match self.verdict {
@@ -67,6 +72,7 @@ impl EndpointState {
             ((HealthStatus::Ejected, why), _) => (Cause::Ejected, why),
             ((HealthStatus::Unusable | HealthStatus::Superseded, why), _) => (Cause::FailedCheck, why),
             (_, Some(failure)) => failure.clone(),
+            ((_, why), None) if self.record.is_being_checked => (Cause::Unchecked, why),
             ((HealthStatus::Up | HealthStatus::Unproven, _), None) => {
                 (Cause::Unchecked, "waiting for a health check".into())
             }

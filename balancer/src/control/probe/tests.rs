@@ -15,6 +15,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(15);
 fn order(port: u16, path: &str, method: Option<Probe>) -> ProbeOrder {
     let record = Record {
         is_being_checked: false,
+        succession: None,
         has_automatic_port: false,
         deadline: None,
         id: "a".into(),

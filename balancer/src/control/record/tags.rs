@@ -34,6 +34,11 @@ impl RouteTags {
         self.text.is_empty() && self.others.is_empty()
     }
 
+    /// Whether `other` has the same tags, apart from those that declare routes.
+    pub fn has_same_names(&self, other: &RouteTags) -> bool {
+        self.others == other.others
+    }
+
     /// Whether none declares a route.
     pub fn is_empty(&self) -> bool {
         self.text.is_empty()

@@ -6,9 +6,10 @@
 
 use std::time::{Duration, Instant};
 
-use flux_records::deadline::DrainDeadline;
+use flux_records::wait::Succession;
 
 use super::State;
+use crate::control::endpoint_state::EndpointState;
 use crate::control::record::InstanceStatus;
 use crate::pool::{DrainTimes, HeldDrain};
 
@@ -18,12 +19,16 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 impl State {
     /// Applies this rule to the endpoint `id`, which has just begun to drain.
     pub(super) fn begin_held_drain(&mut self, id: &str, now: Instant) {
-        let Some(endpoint) = self.endpoints.get(id).map(|member| &member.endpoint) else { return };
+        let Some(EndpointState { endpoint, record, .. }) = self.endpoints.get(id) else { return };
         let service = &endpoint.service;
-        if !self.pools.holds_for_replacement(service) || !self.pools.routes().is_tcp_service(service) {
+        if !record.is_being_replaced()
+            || self.is_paused(service)
+            || !self.pools.routes().is_tcp_service(service)
+        {
             return;
         }
-        let limit = if self.is_paused(service) { DrainDeadline::HELD_MAX } else { Duration::MAX };
+        let succession = record.succession.filter(|_| self.holds_requests_for(record));
+        let limit = succession.map_or(Duration::MAX, Succession::drain_limit);
         let times = DrainTimes::new(now, endpoint.deadline().duration().min(limit));
         endpoint.set_held_drain(HeldDrain { times, admits_connections: true });
         self.review_held_drain(id, now);
@@ -39,7 +44,7 @@ impl State {
                     && endpoint.connections.is_in_use(now)
                     && member.record.intent == InstanceStatus::Drain
                     && member.can_serve()
-                    && self.pools.holds_for_replacement(&endpoint.service);
+                    && !self.pools.pauses().contains_key(&endpoint.service);
                 endpoint.set_held_drain(HeldDrain { admits_connections, ..drain });
                 admits_connections
             });

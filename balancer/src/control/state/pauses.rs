@@ -4,15 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use flux_records::PauseOwner;
-
 use super::State;
-use crate::pause::{Gaps, Mode};
+use crate::pause::Mode;
 use crate::route::Selector;
 
 impl State {
     /// Pauses or stops `service` from the next table, or resumes it if `mode` is `None`.
-    pub fn set_pause(&mut self, service: &str, mode: Option<(Mode, PauseOwner)>) {
+    pub fn set_pause(&mut self, service: &str, mode: Option<Mode>) {
         if mode.is_none() {
             for member in self.endpoints.matching(&Selector::of(service)) {
                 member.endpoint.set_paused(false);
@@ -22,23 +20,9 @@ impl State {
         self.retagged.insert(service.into());
     }
 
-    /// Sets the services that have a gap, from the next table.
-    pub fn set_gaps(&mut self, gaps: &Gaps) {
-        self.pools.set_gaps(gaps);
-    }
-
     /// Whether `service` is paused or stopped.
     pub fn is_paused(&self, service: &str) -> bool {
         self.pools.pauses().contains_key(service)
-    }
-
-    /// Whether an endpoint of `service` has passed its last check, is in service, and is not on standby.
-    pub fn has_healthy_endpoint(&self, service: &str) -> bool {
-        let standby =
-            self.deploys().get(service).filter(|deploy| deploy.is_standby).map(|deploy| &deploy.new);
-        self.endpoints
-            .matching(&Selector::of(service))
-            .any(|it| it.is_up() && Some(&it.record.version) != standby)
     }
 
     /// Returns the services that still have requests at instances that get no new ones.

@@ -129,6 +129,11 @@ impl State {
             is_new_here || before.is_some_and(|m| m.record.incarnation != record.incarnation);
         let starts_draining =
             record.intent == InstanceStatus::Drain && before.is_none_or(EndpointState::is_probed);
+        // A rollback of the registry can bring back the drained record of a copy that has since registered again.
+        let reverted =
+            before.filter(|member| member.was_serving && record.incarnation < member.record.incarnation);
+        let reverted =
+            reverted.filter(|_| record.intent != InstanceStatus::Serve).map(|member| member.record.clone());
         if let Some(member) = before.filter(|member| member.is_same_endpoint(&record, protocol)) {
             self.occupancy.remove(member);
             self.endpoints.change(&id, |member| member.update(record, now));
@@ -152,6 +157,12 @@ impl State {
             }
         });
         self.touch(&id);
+        let record = &self.endpoints.by_id()[id.as_str()].record;
+        if let Some(lost) =
+            (starts_draining && record.is_being_replaced()).then(|| record.clone()).or(reverted)
+        {
+            self.open_vacancy(lost, now);
+        }
         if is_new_here && displaces {
             self.displace_expired(&id, now);
         }
@@ -172,6 +183,7 @@ impl State {
     pub(super) fn remove(&mut self, id: &str, now: Instant) {
         let Some(member) = self.endpoints.remove(id) else { return };
         self.pools.touch(&member);
+        self.note_removal(&member, now);
         self.retagged.extend(member.record.tags.read().map(|_| member.endpoint.service.clone()));
         self.occupancy.remove(&member);
         let newest = Place::of(&member).and_then(|place| self.occupancy.newest(&place).cloned());
@@ -221,8 +233,11 @@ impl State {
     /// Lets the draining endpoint `id` keep its sticky sessions, if the routes ask for that and it can serve them.
     fn keep_sessions(&mut self, id: &str, now: Instant) {
         let routes = self.pools.routes();
+        // Sessions would keep every other client waiting.
+        let is_awaited = self.endpoints.get(id).is_some_and(|member| self.holds_requests_for(&member.record));
         self.endpoints.change(id, |member| {
-            let timeout = sessions::idle_timeout(routes, &member.record).filter(|_| member.can_serve());
+            let timeout =
+                sessions::idle_timeout(routes, &member.record).filter(|_| member.can_serve() && !is_awaited);
             member.sessions =
                 timeout.map(|timeout| Box::new(KeptSessions::new(&member.endpoint, timeout, now)));
         });

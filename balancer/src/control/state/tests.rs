@@ -64,6 +64,7 @@ fn record(id: &str, url: Option<&str>) -> Record {
         incarnation: 1,
         is_consul_check: false,
         is_being_checked: false,
+        succession: None,
         has_automatic_port: true,
         deadline: None,
         fallback_address: None,

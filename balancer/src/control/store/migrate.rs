@@ -6,7 +6,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::Arc;
 
-use flux_records::Pause;
 use flux_records::drain::HostDrain;
 
 use super::RouteRows;
@@ -31,9 +30,9 @@ pub(super) fn clear_default_protocols(records: &mut [Arc<Record>]) {
     }
 }
 
-/// Release 0.1.5 saves a gap as if it were the pause of another service.
+/// Release 0.1.5 saves the mark of a host between two copies as if it were the pause of another service.
 pub(super) fn drop_gaps(pauses: &mut BTreeMap<String, String>) {
-    pauses.retain(|key, _| HostDrain::host_of(key).is_some() || !key.ends_with(Pause::GAP_SUFFIX));
+    pauses.retain(|key, _| HostDrain::host_of(key).is_some() || !key.ends_with("\tgap"));
 }
 
 /// Releases up to 0.1.6 save the stored routes in a file of their own. It is read until the cache has the `routes`.

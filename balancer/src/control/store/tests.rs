@@ -25,6 +25,7 @@ fn record() -> Record {
         incarnation: 9,
         is_consul_check: false,
         is_being_checked: false,
+        succession: None,
         has_automatic_port: false,
         deadline: None,
         fallback_address: None,

@@ -58,11 +58,13 @@ pub async fn ask(
     let answer = loop {
         let answer = send(context, auth, downstream.request(), &fields, address).await;
         let latest = context.worker.table.latest();
-        let is_held = latest
-            .table
-            .pauses
-            .get(&auth.service)
-            .map_or_else(|| latest.table.awaits_copy(&auth.service), |pause| !pause.exempts(address));
+        let is_held = match latest.table.pauses.get(&auth.service) {
+            Some(pause) => !pause.exempts(address),
+            None => {
+                pause::may_await_copy(context, &auth.service)
+                    && !latest.table.has_healthy_endpoint(&auth.service)
+            }
+        };
         match answer {
             Ok(answer) => break Ok(answer),
             Err(Unanswered::Failed(why)) if !is_held => break Err(why),
@@ -72,7 +74,7 @@ pub async fn ask(
         match pause::wait(context, &auth.service, (address, None), |cx| downstream.poll_left(cx)).await {
             Verdict::Reply(reason, reply) => return Some(Err((reason.unwrap_or(Reason::Paused), reply))),
             Verdict::ClientLeft => return None,
-            Verdict::Resumed(_) | Verdict::Exempt(_) => {}
+            Verdict::Resumed(_) | Verdict::ForCheck(_) | Verdict::Exempt(_) => {}
         }
     };
     let why = match answer {
@@ -142,7 +144,7 @@ async fn send(
         let Some(slot) = pick(worker, &auth.service, &deploy, &mut tried) else { break };
         let (endpoint, began) = (slot.endpoint(), Instant::now());
         let kind = if deploy.repeats_at.is_some() { RequestKind::Repeated } else { RequestKind::Safe };
-        if !pause::admits(worker, endpoint, client, false) {
+        if !pause::admits(worker, endpoint, client) {
             return Err(Unanswered::Paused);
         }
         let counters = &worker.local_metrics.attempts;

@@ -1,4 +1,4 @@
-//! Phase 3 for a service that is paused or stopped.
+//! Phase 3 for a service that is paused or stopped, or whose next copy is coming.
 
 use std::sync::Arc;
 

@@ -220,7 +220,7 @@ fn placement(from: wire::Placement) -> Placement {
         flags: it.flags,
         variables: it.variables,
     });
-    (to.kept, to.restarts, to.blocks_deploys) = (from.kept, from.restarts, from.blocks_deploys);
+    (to.restarts, to.blocks_deploys) = (from.restarts, from.blocks_deploys);
     to.runs_command = from.runs_command;
     to.hung_copies = from.hung_copies;
     to.off = from.off;

@@ -95,7 +95,7 @@ impl DeployOptions {
         self
     }
 
-    /// Goes ahead although no balancer is connected, or although the old copies cannot keep running for a lost balancer.
+    /// Goes ahead although no balancer is connected.
     /// Without it, the call then fails with [`Code::LostBalancers`](crate::Code::LostBalancers).
     pub fn ignore_lost_balancers(mut self) -> DeployOptions {
         self.0.ignore_lost_balancers = true;

@@ -6,8 +6,6 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use flux_client::Error;
 use flux_client::tables::{Table, TableOutcome};
-use flux_input::command;
-use flux_records::PauseOwner;
 use flux_session::flags::instance::Reason;
 use flux_session::flags::values::duration;
 use flux_session::output::console::printable;
@@ -16,15 +14,11 @@ use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
 use proto::registry::v1 as wire;
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
 
 use crate::{barriers, expired};
 
 /// The registry's limit for `--max-hold`.
 const MAX_HOLD_MAX: Duration = Duration::from_secs(3_600);
-
-/// How often `resume --wait` looks whether a deploy still holds the requests.
-const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Debug, Args)]
 #[allow(missing_docs, reason = "clap would put doc comments in the help")]
@@ -100,21 +94,9 @@ pub fn read<'a>(
     service: &'a str,
 ) -> LocalBoxFuture<'a, Result<Option<Value>, Error>> {
     Box::pin(async move {
-        Ok(read_row(session, service).await?.and_then(|row| serde_json::from_slice(&row).ok()))
+        let mut table = session.client.read_table(Table::Pauses, service).await?;
+        Ok(table.rows.remove(service).flatten().and_then(|row| serde_json::from_slice(&row.value).ok()))
     })
-}
-
-/// Returns who has paused `service`, or `None` if it is running.
-pub fn owner<'a>(
-    session: &'a Session<'_>,
-    service: &'a str,
-) -> LocalBoxFuture<'a, Result<Option<PauseOwner>, Error>> {
-    Box::pin(async move { Ok(read_row(session, service).await?.map(|row| PauseOwner::of(&row))) })
-}
-
-async fn read_row(session: &Session<'_>, service: &str) -> Result<Option<Vec<u8>>, Error> {
-    let mut table = session.client.read_table(Table::Pauses, service).await?;
-    Ok(table.rows.remove(service).flatten().map(|row| row.value.to_vec()))
 }
 
 async fn change(
@@ -127,27 +109,9 @@ async fn change(
     require_known(session, service).await?;
     (request.service, request.state) = (service.clone(), state.to_owned());
     let loss = read(session, service).await.map_err(failed)?.and_then(|old| describe_loss(&old, &request));
-    let mut revision = reason.apply(&session.client).set_pause(request).await.map_err(failed)?;
+    let revision = reason.apply(&session.client).set_pause(request).await.map_err(failed)?;
     loss.iter().for_each(|loss| session.log(&format!("warning: {loss}")));
     let (mut value, name) = (json!({"service": service, "state": state}), printable(service));
-    if state == "running" {
-        let patience = if *wait { *deadline } else { Duration::ZERO };
-        let what = format!("{name} stays paused until a deploy or restart has replaced its copies");
-        match await_deploy(session, service, patience).await.map_err(failed)? {
-            Some(resumed) => revision = revision.max(resumed),
-            None if *wait => {
-                let hint = format!(
-                    "it then resumes by itself; see `{deploys}`",
-                    deploys = command!("registryctl deploys {}", name),
-                );
-                return Err(CliError::TimedOut { what, hint });
-            }
-            None => {
-                value["state"] = json!("paused");
-                return session.print(&if session.output.json { line(&value) } else { what + "\n" });
-            }
-        }
-    }
     if !wait {
         let text = format!("{name} is {state}; add --wait to have the balancers confirm it\n");
         return session.print(&if session.output.json { line(&value) } else { text });
@@ -194,30 +158,6 @@ fn describe_loss(old: &Value, new: &wire::SetPauseRequest) -> Option<String> {
     let lost = Vec::from_iter(lost.map(|(key, _)| format!("--{key} {}", old[key])));
     (!lost.is_empty())
         .then(|| format!("this stop replaces the earlier one, which had {}", lost.join(" and ")))
-}
-
-/// Waits until no deploy pauses `service`, and returns the table's revision. Returns `None` after `patience`.
-async fn await_deploy(
-    session: &Session<'_>,
-    service: &str,
-    patience: Duration,
-) -> Result<Option<u64>, Error> {
-    let began = Instant::now();
-    loop {
-        let mut table = session.client.read_table(Table::Pauses, service).await?;
-        if table
-            .rows
-            .remove(service)
-            .flatten()
-            .is_none_or(|row| PauseOwner::of(&row.value) != PauseOwner::Deploy)
-        {
-            return Ok(Some(table.position.revision));
-        }
-        if began.elapsed() >= patience {
-            return Ok(None);
-        }
-        sleep(POLL_INTERVAL).await;
-    }
 }
 
 /// Refuses a name that has neither instances, routes, a TCP port nor a pause. A misspelt name would be confirmed at once, while the

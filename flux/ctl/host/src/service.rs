@@ -24,7 +24,6 @@ mod dry_run;
 pub(super) mod exec;
 pub(super) mod findings;
 mod hints;
-mod hold;
 pub(super) mod install;
 mod nat;
 pub(super) mod ports;

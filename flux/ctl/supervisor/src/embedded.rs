@@ -12,6 +12,7 @@ use crate::event_loop::control::Request;
 use crate::event_loop::readiness::Readiness;
 use crate::event_loop::{self, Start};
 pub use crate::process::child::Stopped;
+pub use crate::process::relay::RelayRoute;
 use crate::settings::flags::Run;
 use crate::state::inheritance::Process;
 

@@ -5,6 +5,7 @@ mod actions;
 pub(crate) mod control;
 pub(crate) mod handover;
 pub(crate) mod readiness;
+mod relays;
 mod reloads;
 mod saved_state;
 pub(crate) mod startup;
@@ -30,6 +31,7 @@ use tokio_util::sync::CancellationToken;
 use self::actions::{Handle, Loaded};
 use self::control::{Kind, Request};
 use self::readiness::{Readiness, UnitStatus};
+use self::relays::Relay;
 use self::reloads::Reload;
 use self::saved_state::Handover;
 use self::startup::{first_version, refusal};
@@ -37,6 +39,7 @@ use crate::capture;
 use crate::copy::context::{Context, Event};
 use crate::copy::life_cycle::Order;
 use crate::copy::machine::Machine;
+use crate::copy::registration::Drain;
 use crate::process::family::Family;
 use crate::settings::flags::{COPIES_MAX, Run};
 use crate::settings::launch::Launch;
@@ -66,6 +69,8 @@ struct Supervisor<'a, 's> {
     /// The copies that have not ended.
     copies: BTreeMap<u64, Handle>,
     slots: Vec<Rc<Slot>>,
+    /// By port.
+    relays: BTreeMap<u16, Relay>,
     /// The copies' lives and the work.
     tasks: FuturesUnordered<LocalBoxFuture<'a, ()>>,
     reload: Option<Reload>,
@@ -135,6 +140,7 @@ pub(crate) async fn run(
         releases: BTreeMap::new(),
         copies: BTreeMap::new(),
         slots: Slot::all(saved, COPIES_MAX),
+        relays: BTreeMap::new(),
         tasks: FuturesUnordered::new(),
         reload: None,
         ignore_lost_asked: None,
@@ -222,8 +228,10 @@ impl Supervisor<'_, '_> {
         }
         self.handover = None;
         self.exiting.cancel();
-        for (id, copy) in &self.copies {
-            copy.order(self.stop_order(*id, false));
+        self.relays.clear();
+        let has_successor = failure.is_none() && self.starts_again().await;
+        for copy in self.copies.values() {
+            copy.order(Order::Stop(Drain { has_successor, ..Drain::default() }));
             copy.order(Order::Release);
         }
         let is_unknown =
@@ -241,6 +249,14 @@ impl Supervisor<'_, '_> {
             _ => None,
         };
         failure.or_else(|| std::iter::from_fn(|| events.try_recv().ok()).filter_map(code).max()).unwrap_or(0)
+    }
+
+    /// Returns whether the requested stop is followed by a start: at another address, or in a restart of the installed unit.
+    async fn starts_again(&self) -> bool {
+        // The signal has also to reach its handler, which shares this task.
+        tokio::task::yield_now().await;
+        let is_restart = self.plan.profile().installed && self.context.family.is_interrupted.get();
+        is_restart || !self.context.session.stop.is_cancelled()
     }
 
     fn assign(&mut self, new: Assignment) {
@@ -269,14 +285,16 @@ impl Supervisor<'_, '_> {
         self.assignment = Some(new);
     }
 
-    /// Passes the plan's state on to the registry, the slots, the state directory and systemd.
+    /// Passes the plan's state on to the registry, the slots, the relays, the state directory and systemd.
     fn publish(&mut self) {
         self.report();
         for copy in self.wanted_copies() {
             if let Some(identity) = &copy.identity {
-                copy.slot.note_healthy(self.plan.version(), identity.port);
+                copy.slot
+                    .note_healthy(self.plan.version(), identity.address.map_or(0, |address| address.port()));
             }
         }
+        self.update_relays();
         self.remember();
         self.record_release();
         let overdue = self.wanted_copies().find_map(|copy| copy.overdue.clone());
@@ -305,8 +323,7 @@ impl Supervisor<'_, '_> {
 
     fn report(&self) {
         let digests = self.plan.wanted().and_then(|id| self.releases.get(&id)?.release.as_ref()?.digests);
-        let mut report =
-            SupervisorState { can_keep: self.launch.flags.is_replaceable(), digests, ..self.plan.report() };
+        let mut report = SupervisorState { digests, ..self.plan.report() };
         let capture = &self.context.family.capture;
         capture.set_public(self.launch.flags.capture);
         if !report.output.is_empty() && !capture.may_send() {

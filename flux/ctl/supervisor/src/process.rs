@@ -6,5 +6,6 @@ pub mod firewall;
 pub(crate) mod grace;
 pub(crate) mod listener;
 pub(crate) mod oom;
+pub(crate) mod relay;
 pub(crate) mod stop;
 pub(crate) mod terminal;

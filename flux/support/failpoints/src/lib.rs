@@ -86,10 +86,22 @@ bugs! {
     DeployEndsEarly = "deploy-ends-early",
     /// Supervisors learn the recorded version only during a deploy, so one that returns or restarts later runs another.
     VersionOnlyInDeploy = "version-only-in-deploy",
-    /// Supervisors are told to stop a replaced copy although a lost balancer still uses it.
-    KeptCopyStopped = "kept-copy-stopped",
-    /// A deploy that stops the old version first starts although a balancer is lost.
-    LostBalancerIgnored = "lost-balancer-ignored",
+    /// A supervisor does not relay the port of a copy that a lost balancer still knows.
+    PortNotRelayed = "port-not-relayed",
+    /// A drain does not name the stopped balancers, so no port is relayed for them.
+    StoppedBalancerIgnored = "stopped-balancer-ignored",
+    /// A supervisor forgets its relays when it starts again.
+    RelaysNotSaved = "relays-not-saved",
+    /// A supervisor stops a copy without a drain if the registry has lost its record.
+    LapsedCopyNotDrained = "lapsed-copy-not-drained",
+    /// A supervisor stops a copy although the registry has not confirmed the drain.
+    DrainNotAwaited = "drain-not-awaited",
+    /// A copy that stops before its successor starts does not announce that.
+    SuccessorNotAnnounced = "successor-not-announced",
+    /// The balancer's requests do not wait after a crash.
+    CrashNotAwaited = "crash-not-awaited",
+    /// The balancer leaves out the settings of a step of its feed that also changes instances.
+    StepAppliedInPart = "step-applied-in-part",
     /// A copy that is about to stop counts as one that will serve the requests.
     LeavingCopyCounts = "leaving-copy-counts",
     /// The balancer keeps an expired instance after it has failed a health check.

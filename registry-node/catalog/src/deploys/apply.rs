@@ -1,9 +1,9 @@
-//! The effect of the Deploys table on the rest of the catalog: the shares, the pause, what Consul, Eureka and DNS readers
+//! The effect of the Deploys table on the rest of the catalog: the shares, what Consul, Eureka and DNS readers
 //! see, and the instances that `min_ready` counts.
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use flux_records::{DEPLOYS_JSON, Pause, PauseOwner};
+use flux_records::DEPLOYS_JSON;
 
 use super::{
     format::{UnreadableRow, decode},
@@ -128,12 +128,7 @@ impl Catalog {
         };
         let mut revealed = Vec::new();
         for (service, before, after) in changes {
-            if before.orders.paused != after.orders.paused {
-                self.set_deploy_pause(service.as_str(), after.orders.paused);
-            }
-            if before.orders.has_gap != after.orders.has_gap {
-                self.set_deploy_pause(&format!("{service}{}", Pause::GAP_SUFFIX), after.orders.has_gap);
-            }
+            self.replay_holds(&service, &before.orders, &after.orders);
             if (before.shares(), &before.running, before.orders.standby())
                 != (after.shares(), &after.running, after.orders.standby())
             {
@@ -148,27 +143,6 @@ impl Catalog {
             revealed.extend(reordered);
         }
         (Outcome::RowsWritten(written), self.store_again(revealed, |_| cause.clone()))
-    }
-
-    /// Adds or removes a deploy's pause. An operator's pause or stop stays as it is.
-    fn set_deploy_pause(&mut self, key: &str, paused: bool) {
-        let write = match self.table(Table::Pauses).get(key) {
-            None if paused => RowWrite::put(key, Pause::OF_DEPLOY),
-            Some(row) if !paused && PauseOwner::of(&row.value) == PauseOwner::Deploy => RowWrite::delete(key),
-            _ => return,
-        };
-        let _ = self.write_rows(Table::Pauses, &[write]); // if the table is full, the deploy finds no pause
-    }
-
-    /// Writes rows of the Pauses table. A service that an operator resumes stays paused while a deploy needs that.
-    pub(crate) fn write_pauses(&mut self, writes: &[RowWrite]) -> Outcome {
-        let mut writes = writes.to_vec();
-        for write in writes.iter_mut().filter(|write| write.change == RowChange::Delete) {
-            if ServiceName::new(&*write.key).is_ok_and(|service| self.versions(&service).orders.paused) {
-                write.change = RowChange::Put(Pause::OF_DEPLOY.into());
-            }
-        }
-        self.write_rows(Table::Pauses, &writes).map_or_else(Outcome::Refused, Outcome::RowsWritten)
     }
 
     fn set_deploy_shares(&mut self, service: &ServiceName, versions: &Versions) {

@@ -17,8 +17,8 @@ pub struct ServiceOrders {
     pub first: Option<String>,
     /// Whether the supervisors must stop the recorded version.
     pub stops_old: bool,
-    /// Whether the balancers must hold the requests. Applying the row changes the table of pauses.
-    pub paused: bool,
+    /// Only the rows of earlier releases set it. See [`ServiceOrders::end_holds`].
+    pub(crate) paused: bool,
     /// Whether the latest deploy keeps the version, and has not ended.
     #[serde(rename = "restarting")]
     pub is_renewing: bool,
@@ -34,10 +34,9 @@ pub struct ServiceOrders {
     /// The last task whose `--before-deploy` a user has asked to stop, or 0.
     #[serde(skip_serializing_if = "is_default")]
     pub aborted_task: u64,
-    /// Whether a host is between two copies, so that the balancers must hold the requests that find no instance. Applying
-    /// the row changes the table of pauses.
+    /// Like `paused`.
     #[serde(skip_serializing_if = "is_default")]
-    pub has_gap: bool,
+    pub(crate) has_gap: bool,
 }
 
 /// The steps before a deploy starts its copies. The last three are those of `--stop-first`.
@@ -52,7 +51,7 @@ pub enum StartStep {
     BeforeDeploy,
     /// All hosts load the new release, and note how their old copies respond to the checks.
     Prepare,
-    /// The balancers begin to hold the requests.
+    /// Like `Prepare`, once that has ended. Only the rows of earlier releases have it.
     Pause,
     /// The old copies stop.
     Stop,
@@ -104,14 +103,8 @@ impl ServiceOrders {
         self.standby.iter_mut().for_each(|standby| standby.duration_ms = None);
     }
 
-    /// Returns whether the running deploy decides on the pause. Otherwise the supervisors' requests do.
-    pub fn deploy_owns_pause(&self) -> bool {
-        self.step >= StartStep::Pause
-    }
-
     /// Forgets what belongs to the deploy that ends.
     pub fn end_deploy(&mut self) {
-        self.paused &= !self.deploy_owns_pause();
         (self.step, self.first, self.stops_old, self.turn) = (StartStep::None, None, false, None);
     }
 }

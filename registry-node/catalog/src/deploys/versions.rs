@@ -93,12 +93,11 @@ impl Versions {
 
     /// Returns whether the leader has a transition to watch for.
     pub fn is_active(&self) -> bool {
-        let ServiceOrders { is_renewing, paused, has_gap, assigned, .. } = &self.orders;
+        let ServiceOrders { is_renewing, assigned, .. } = &self.orders;
         self.running.is_some()
             || !self.losers.is_empty()
             || *is_renewing
-            || *paused
-            || *has_gap
+            || self.orders.has_holds()
             || assigned.is_some()
     }
 

@@ -272,8 +272,7 @@ impl Inner {
         }
         let assignment = self.look(term, |term, catalog| {
             let now = Instant::now().into_std();
-            let mut assignment =
-                term.engine.assignment((catalog, &term.tracker), service, &report.id, now)?;
+            let mut assignment = term.engine.assignment((catalog, &term.tracker), service, &report.id)?;
             if let Some(orders) = &mut assignment.orders {
                 report.add_activity(orders, (catalog, &term.traffic), service, now);
             }

@@ -10,14 +10,17 @@ use std::{
 };
 
 use flux_records::{
+    HOST_PREFIX,
     drain::{HostDrain, KEY_PREFIX},
     participant::directory,
 };
-use registry_catalog::{Catalog, Command, Moment, PARTICIPANTS_MAX, Phase, tables::Table};
+use registry_catalog::{
+    Catalog, Command, Moment, PARTICIPANTS_MAX, Participant, Phase, Place, tables::Table,
+};
 
 use super::{Entry, REMOVE_AFTER, State, Tracker, UNREACHABLE_AFTER};
 
-/// A client that balances for one service is removed after this much silence. No copy is kept for it.
+/// A client that balances for one service is removed after this much silence.
 const REMOVE_CLIENT_AFTER: Duration = Duration::from_mins(1);
 /// The new process of an upgrade in place has failed if the old one still serves this long after the new one has joined. It is
 /// twice the default of the balancer's `upgradeTimeout`.
@@ -65,6 +68,18 @@ pub(super) fn drained_hosts(catalog: &Catalog) -> BTreeSet<String> {
     let rows = catalog.table(Table::Pauses).with_prefix(KEY_PREFIX);
     let drained = rows.filter(|(_, row)| HostDrain::decode(&row.value).is_drained());
     drained.filter_map(|(key, _)| HostDrain::host_of(key)).map(str::to_owned).collect()
+}
+
+/// Returns the IP address of a balancer. A caller has none.
+pub(super) fn address_of(catalog: &Catalog, participant: &Participant) -> Option<String> {
+    match &participant.presence.as_ref()?.place {
+        Place::Machine(address) => Some(address.clone()),
+        Place::Host => {
+            let row = catalog.table(Table::Hosts).get(&format!("{HOST_PREFIX}{}", participant.name))?;
+            let row: serde_json::Value = serde_json::from_slice(&row.value).ok()?;
+            row["host"]["address"].as_str().map(str::to_owned)
+        }
+    }
 }
 
 pub(super) fn stopped_names(catalog: &Catalog) -> Vec<String> {

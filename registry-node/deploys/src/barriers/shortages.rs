@@ -1,6 +1,6 @@
 //! Decides who serves: which routes, internal names and TCP ports would have no ready instance without some instances.
 //!
-//! Guarded drains, `--stop-first`, `upgrade`, `hosts drain` and `hosts address` all ask [`Supply::shortages`] before they
+//! Guarded drains, `upgrade`, `hosts drain` and `hosts address` all ask [`Supply::shortages`] before they
 //! take a copy away. `doctor`, the metrics and the web interface ask it with nothing taken away.
 //!
 //! The rule is cautious in both directions. An instance that leaves counts as serving unless it is known to be unhealthy,
@@ -12,7 +12,7 @@ mod supply;
 use std::collections::BTreeSet;
 
 use flux_records::{Placement, host_of_url};
-use registry_catalog::{Catalog, Record, ServiceName, tables::Table};
+use registry_catalog::{Catalog, Record, ServiceName, Status, tables::Table};
 use serde::{Deserialize, Serialize};
 
 pub use self::demands::{FileRoute, Target};
@@ -30,7 +30,7 @@ pub enum Need {
     Service,
     /// The setting `min_ready`.
     MinReady,
-    /// The requests that a deploy holds until it has replaced the copies.
+    /// The requests that wait for a copy that is being replaced.
     HeldRequests,
     /// The jobs of a service that has only workers.
     Jobs,
@@ -96,27 +96,19 @@ impl Tracker {
         shortages
     }
 
-    /// Lists what `service` would lack without the instances that `leaves` selects.
-    pub(crate) fn shortages_without(
-        &self,
-        catalog: &Catalog,
-        service: &ServiceName,
-        leaves: impl Fn(&Record) -> bool,
-    ) -> Vec<Shortage> {
-        self.supply(catalog, service).shortages(leaves, &[])
-    }
-
     pub(super) fn supply(&self, catalog: &Catalog, service: &ServiceName) -> Supply {
         let demands = demands::of_routes(self, catalog, Some(service)).remove(service).unwrap_or_default();
         Supply::new(&Opinions::new(self), catalog, service, demands)
     }
 
-    /// Describes in name order each service that a route names. A paused or stopped one has no unserved route.
+    /// Describes in name order each service that a route names. One has no unserved route while it is paused or stopped,
+    /// by an operator or for a deploy.
     pub fn unserved_routes(&self, catalog: &Catalog) -> Vec<UnservedRoutes> {
         let opinions = Opinions::new(self);
         let describe = |(service, demands): (ServiceName, _)| {
             let mut unserved = Vec::new();
-            if catalog.table(Table::Pauses).get(service.as_str()).is_none() {
+            let is_paused = catalog.table(Table::Pauses).get(service.as_str()).is_some();
+            if !is_paused && !catalog.versions(&service).orders.stops_old {
                 unserved = Supply::new(&opinions, catalog, &service, demands).shortages(|_| false, &[]);
                 unserved.retain(|it| it.need == Need::Route && !it.is_uncertain);
             }
@@ -129,7 +121,7 @@ impl Tracker {
 }
 
 /// Lists the losses of the copies at the addresses `hosts` that have a placement but no instance. These are workers, and
-/// the copies that a deploy has stopped while it holds the requests. Their tags are unknown, so any of them may be needed.
+/// the copies that have stopped before their successors start. Their tags are unknown, so any of them may be needed.
 pub fn placement_shortages(
     catalog: &Catalog,
     placements: &[Placement],
@@ -147,11 +139,16 @@ pub fn placement_shortages(
         // A deploy may have stopped the worker first.
         let may_work =
             is_ready_worker(placement) || placement.worker && is_deploying && is_in_service(placement);
+        let has_instance = catalog.members(&service).any(|record| record.spec.status == Status::Up);
         let (need, problem) = if may_work && !worked_elsewhere.contains(&placement.service) {
             let has_requests = catalog.members(&service).next().is_some();
             let need = if has_requests { Need::Service } else { Need::Jobs };
             (need, "it would have no ready worker")
-        } else if versions.orders.paused && is_in_service(placement) {
+        } else if placement.is_between_copies
+            && !placement.worker
+            && !has_instance
+            && is_in_service(placement)
+        {
             (Need::HeldRequests, "its requests are held until its copies have been replaced")
         } else {
             return None;

@@ -7,10 +7,10 @@ use std::{
 
 use failpoints::Bug;
 use flux_records::{Cause, json_only};
-use registry_catalog::{Catalog, Health, InstanceId, Refusal, ServiceName, Spec, Status};
+use registry_catalog::{Catalog, Health, InstanceId, Participant, Phase, Refusal, ServiceName, Spec, Status};
 use serde::{Deserialize, Serialize};
 
-use super::{Entry, Failure, Obstacle, ObstacleKind, State, Tracker};
+use super::{Entry, Failure, Obstacle, ObstacleKind, State, Tracker, roster};
 
 /// Describes a participant whose state the leader does not know.
 pub const NO_REPORT: &str = "has not reported to the current leader yet";
@@ -89,9 +89,9 @@ pub struct Verdict {
     /// The seconds that are left of the service's least drain time.
     #[serde(default, with = "json_only")]
     pub min_drain_left_s: u32,
-    /// The names of the stopped balancers, which a drain passes over.
+    /// See [`Tracker::unaware_of`].
     #[serde(default, with = "json_only")]
-    pub stopped: Vec<String>,
+    pub unaware: Vec<String>,
 }
 
 impl Verdict {
@@ -320,7 +320,6 @@ impl Tracker {
         verdict.warnings.extend(self.warning(goal, unattended, !verdict.lost.is_empty()).map(str::to_owned));
         if goal.kind != BarrierKind::Ready {
             verdict.warnings.extend(self.stopped_warnings());
-            verdict.stopped.clone_from(&self.stopped);
         }
         if let Some(reason) = goal.describe_min_drain() {
             verdict.unconfirmed.insert(
@@ -329,6 +328,20 @@ impl Tracker {
             );
         }
         verdict
+    }
+
+    /// Returns the addresses of the balancers that have not applied the drain of `goal`, including the stopped ones. They may
+    /// send further requests to the instance.
+    pub fn unaware_of(&self, goal: &Goal, catalog: &Catalog) -> Vec<String> {
+        if goal.kind != BarrierKind::Drained {
+            return Vec::new();
+        }
+        let is_unaware = |id: &str, participant: &Participant| match self.entries.get(id) {
+            Some(entry) => !matches!(goal.missing(entry), None | Some(Reason::Obstacle(_))),
+            None => participant.phase() == Phase::Stopped && !failpoints::is(Bug::StoppedBalancerIgnored),
+        };
+        let unaware = catalog.roster().iter().filter(|(id, participant)| is_unaware(id, participant));
+        unaware.filter_map(|(_, participant)| roster::address_of(catalog, participant)).collect()
     }
 
     /// Returns a fact that limits what a barrier's state means. `unattended` means that no participant has confirmed

@@ -1,7 +1,5 @@
 //! What the leader tells one supervisor.
 
-use std::time::Instant;
-
 use failpoints::Bug;
 use flux_records::{
     check_version,
@@ -13,7 +11,7 @@ use super::{fleet::Fleet, record::DeployKind, supervisors::Supervisor, transitio
 use crate::barriers::State;
 
 /// Returns the assignment of `supervisor`.
-pub(super) fn assign(fleet: Fleet<'_>, supervisor: &Supervisor, now: Instant) -> Assignment {
+pub(super) fn assign(fleet: Fleet<'_>, supervisor: &Supervisor) -> Assignment {
     let (versions, id) = (fleet.catalog.versions(fleet.service), &supervisor.report.id);
     let (orders, follows) = (&versions.orders, !supervisor.report.profile.fixed);
     let mut assignment = Assignment::default();
@@ -51,18 +49,12 @@ pub(super) fn assign(fleet: Fleet<'_>, supervisor: &Supervisor, now: Instant) ->
     let assigned =
         assigned.filter(|it| it.supervisor.as_ref().map_or(deploy.is_some(), |holder| holder == id));
     let assigned = assigned.filter(|assigned| !catches_up || assigned.deploy_id == 0);
-    let is_held = || orders.paused && fleet.awaited_pause(now).is_none();
     let mut own = Orders {
         task: assigned.map(|assigned| assigned.task.clone()),
         delays_start: fleet.unprepared(&versions, supervisor).is_some(),
         stops_old: catches_up || (orders.stops_old && deploy.is_some()),
-        may_stop: supervisor.report.state.wants_pause
-            && (orders.has_gap || !fleet.has_gap())
-            && (!fleet.needs_pause() || is_held()),
         standby: orders.standby().filter(is_label).map(str::to_owned),
-        keeps_copies: !failpoints::is(Bug::KeptCopyStopped),
         recorded: orders.recorded.clone(),
-        is_paused: orders.paused,
         aborted_task: orders.aborted_task,
         ..Orders::default()
     };

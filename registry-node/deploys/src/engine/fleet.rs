@@ -1,19 +1,16 @@
 //! The supervisors of one service: those that report to the leader, and those that its placements expect.
 
-use std::{
-    collections::BTreeSet,
-    time::{Duration, Instant},
-};
+use std::{collections::BTreeSet, time::Duration};
 
 use flux_records::supervision::{CopyState, Profile, Task, TaskKind, TaskReport};
 use registry_catalog::{
-    Catalog, Record, ServiceName, Status,
+    Catalog, ServiceName, Status,
     deploys::{AssignedTask, Versions},
     tables::Table,
 };
 
 use super::supervisors::{SUPERVISOR_ID_KEY, Supervisor, Supervisors, VANISHED_AFTER};
-use crate::barriers::{Need, Readiness, TableBarrier, Tracker};
+use crate::barriers::{Readiness, Tracker};
 
 #[derive(Clone, Copy)]
 pub(super) struct Fleet<'a> {
@@ -137,68 +134,5 @@ impl<'a> Fleet<'a> {
     /// Returns whether the holder of `assigned` will not report its end.
     pub fn is_abandoned(self, assigned: &AssignedTask) -> bool {
         assigned.supervisor.as_ref().is_none_or(|id| self.is_gone(id))
-    }
-
-    /// Returns whether the requests must be held. A pause begins if supervisors are about to stop their copies, and some
-    /// requests would then have no instance. It lasts until a copy serves, or until no host is about to supply one.
-    pub fn needs_pause(self) -> bool {
-        let stopping = self.present().filter(|it| it.report.state.wants_pause && !it.report.profile.worker);
-        let stopping: Vec<&Supervisor> = stopping.collect();
-        let is_paused = self.catalog.versions(self.service).orders.paused;
-        if stopping.is_empty() {
-            // A host that has lost the registry between two copies cannot register the new one. A new leader may have
-            // returned to earlier records, which the hosts have yet to correct.
-            let owes_copy =
-                |supervisor: &Supervisor| supervisor.report.state.wants_pause && self.may_supply(supervisor);
-            let expects_copy = self.now < VANISHED_AFTER || self.supervisors.values().any(owes_copy);
-            let lacks_copy = || {
-                let shortages = self.tracker.shortages_without(self.catalog, self.service, |_| false);
-                shortages.iter().any(|it| it.need == Need::Service)
-            };
-            return is_paused && expects_copy && lacks_copy();
-        }
-        let leaves = |record: &Record| {
-            stopping.iter().any(|it| it.owns(record) || it.report.host == record.spec.address())
-        };
-        self.tracker.shortages_without(self.catalog, self.service, leaves).iter().any(|it| match it.need {
-            Need::Service => true,
-            // A route that was unserved anyway starts no pause. Once the old copy has stopped, its routes look like that.
-            Need::Route | Need::TagRoute => it.is_loss || is_paused,
-            Need::MinReady | Need::HeldRequests | Need::Jobs => false,
-        })
-    }
-
-    /// Returns whether a host may be between two copies. The other copies may leave at any moment, or a route may be added, and
-    /// a pause would begin too late for the requests that then find no instance.
-    pub fn has_gap(self) -> bool {
-        let all_stop_first = self.catalog.versions(self.service).orders.deploy_owns_pause();
-        let mut servers = self.present().filter(|host| !host.report.profile.worker);
-        servers.any(|host| all_stop_first || host.report.state.wants_pause)
-    }
-
-    /// Returns whether held requests may still get a copy from `supervisor`, or from a successor that is starting one.
-    pub fn may_supply(self, supervisor: &Supervisor) -> bool {
-        let has_taken_over = |other: &Supervisor| {
-            other.succeeds(supervisor)
-                && other.report.copies.iter().any(|copy| copy.state == CopyState::Ready)
-        };
-        supervisor.may_return(self.now) && !self.present().any(has_taken_over)
-    }
-
-    /// Returns what to wait for, until the balancers hold the service's requests. The drains of the copies wait for
-    /// the requests in flight.
-    pub fn awaited_pause(self, now: Instant) -> Option<String> {
-        let table = Table::Pauses;
-        let row = self.catalog.table(table).get(self.service.as_str());
-        let Some(row) = row else { return Some("room for another pause: resume a service".to_owned()) };
-        let revision = row.mod_rev;
-        let barrier =
-            TableBarrier { table, revision, feature: table.to_string(), keys: Vec::new(), strict: false };
-        let found = self.tracker.table_verdict(&barrier, now);
-        if found.verdict.holds {
-            return None;
-        }
-        let first = found.failed.iter().chain(&found.verdict.unconfirmed).next();
-        Some(first.map_or("the pause".to_owned(), |it| format!("the pause at {} ({})", it.name, it.reason)))
     }
 }

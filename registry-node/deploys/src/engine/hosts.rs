@@ -223,11 +223,7 @@ fn stopping<'a>(
     standby: Option<&str>,
 ) -> (HostState, &'a str) {
     // A supervisor that has missed an earlier deploy may run a third version.
-    let may_stay = |it: &CopyReport| {
-        deploy.side_of_copy(it) == Some(winner)
-            || Some(&*it.version) == standby
-            || it.state == CopyState::Kept
-    };
+    let may_stay = |it: &CopyReport| deploy.side_of_copy(it) == Some(winner) || Some(&*it.version) == standby;
     let others = || supervisor.report.copies.iter().filter(|it| !may_stay(it));
     let failed = |side| supervisor.copy_of(deploy, side, CopyState::Failed);
     match (failed(winner), failed(loser)) {

@@ -74,7 +74,7 @@ pub struct Engine {
     supervisors: BTreeMap<ServiceName, Supervisors>,
     supervisor_count: usize,
     swept: Duration,
-    /// The services with a supervisor that has asked for its first start or for a pause since the last tick.
+    /// The services with a supervisor that has asked for its first start since the last tick.
     asking: BTreeSet<ServiceName>,
     /// Each with its time of arrival.
     outputs: BTreeMap<ServiceName, (Duration, Output)>,
@@ -140,7 +140,7 @@ impl Engine {
         let supervisor =
             supervisors.entry(report.id.clone()).or_insert_with(|| Supervisor::expected("", now));
         supervisor.hear(report, now);
-        let asks = supervisor.awaits_first_start() || supervisor.report.state.wants_pause;
+        let asks = supervisor.awaits_first_start();
         // The supervisors of a deploy make at most 1,000 calls a second, until they reach the idle interval.
         let busy = Duration::from_millis(supervisors.len() as u64).clamp(HOLD_BUSY, HOLD_IDLE);
         if asks {
@@ -154,7 +154,7 @@ impl Engine {
             self.keep_output(service, report);
         }
         let fleet = self.fleet((catalog, tracker), service);
-        let is_busy = is_running || report.deploy_id > 0 || report.state.wants_pause;
+        let is_busy = is_running || report.deploy_id > 0;
         let placement = placements::update(fleet, &fleet.supervisors[&report.id]);
         Some(Heard { hold: if is_busy { busy } else { HOLD_IDLE }, placement })
     }
@@ -179,10 +179,9 @@ impl Engine {
         state: (&Catalog, &Tracker),
         service: &ServiceName,
         id: &str,
-        now: Instant,
     ) -> Option<Assignment> {
         let fleet = self.fleet(state, service);
-        Some(assign(fleet, fleet.supervisors.get(id)?, now))
+        Some(assign(fleet, fleet.supervisors.get(id)?))
     }
 
     /// Iterates by service and host over the placements of one service or of all, from after the key `after`.
@@ -262,7 +261,8 @@ impl Engine {
         let mut rows = before.clone();
         let id = rows.request(self.fleet((catalog, tracker), service), request, cause)?;
         if rows.versions.latest > before.versions.latest
-            && let Some(reason) = unfit(tracker, &rows).or_else(|| outdated(tracker, &rows))
+            && let Some(reason) =
+                unfit(tracker, &rows).or_else(|| outdated(self.fleet((catalog, tracker), service), &rows))
         {
             return Err(reason);
         }
@@ -364,9 +364,7 @@ impl Engine {
         supervisors.retain(|service, supervisors| {
             // A running deploy remembers the supervisors that have vanished, to name them and not to expect them again.
             let is_running = self.is_running(service);
-            supervisors.retain(|_, supervisor| {
-                is_running || supervisor.silence(now) < FORGET_AFTER || supervisor.is_between_copies(now)
-            });
+            supervisors.retain(|_, supervisor| is_running || supervisor.silence(now) < FORGET_AFTER);
             !supervisors.is_empty()
         });
         (self.supervisor_count, self.swept) = (supervisors.values().map(Supervisors::len).sum(), now);
@@ -392,7 +390,10 @@ fn unfit(tracker: &Tracker, rows: &ServiceDeploys) -> Option<String> {
 }
 
 /// Returns why the new deploy of `rows` must wait for the end of an upgrade, if it must. A rollback never does.
-fn outdated(tracker: &Tracker, rows: &ServiceDeploys) -> Option<String> {
-    let balancer = rows.running().filter(|deploy| deploy.undoes == 0).and(tracker.outdated_balancer())?;
-    Some(format!("balancer {balancer} is too old to take part in deploys: upgrade it"))
+fn outdated(fleet: Fleet<'_>, rows: &ServiceDeploys) -> Option<String> {
+    rows.running().filter(|deploy| deploy.undoes == 0)?;
+    let balancer = fleet.tracker.outdated_balancer().map(|name| format!("balancer {name}"));
+    let supervisor = fleet.present().find(|supervisor| supervisor.report.state.is_outdated);
+    let program = balancer.or(supervisor.map(|it| format!("the supervisor on {}", it.report.host)))?;
+    Some(format!("{program} is too old to take part in deploys: upgrade it"))
 }

@@ -9,7 +9,7 @@ use std::{
 use failpoints::Bug;
 use flux_records::{
     Placement, PlacementRow,
-    supervision::{CopyReport, CopyState, Profile, TaskKind, TaskState},
+    supervision::{CopyState, Profile, TaskKind, TaskState},
 };
 use registry_catalog::{
     Catalog, ServiceName, Status,
@@ -159,8 +159,8 @@ impl PlacedHost<'_> {
         let copies = |state: CopyState| {
             self.supervisors.iter().flat_map(|it| &it.report.copies).filter(move |it| it.state == state)
         };
-        placement.kept =
-            clip(Vec::from_iter(copies(CopyState::Kept).map(CopyReport::describe_kept)).join("; "));
+        placement.is_between_copies =
+            versions.orders.stops_old || self.supervisors.iter().any(|it| it.report.state.is_between_copies);
         placement.restarts =
             self.supervisors.iter().map(|it| it.report.state.restarts).fold(0, u32::saturating_add);
         let hung_copies = self.supervisors.iter().map(|supervisor| supervisor.report.state.hung_copies);
@@ -191,14 +191,13 @@ impl PlacedHost<'_> {
         placement.copies = self.supervisors.iter().map(|it| it.wanted_copies()).fold(0, u32::saturating_add);
 
         let is_outdated = versions.running.is_none() && recorded.is_some_and(|it| it != placement.version);
-        let is_stopped =
-            versions.orders.stops_old || self.supervisors.iter().any(|it| it.report.state.wants_pause);
         // A host that has missed a renewal serves with its earlier copies while the new ones fail.
         let is_behind = placement.ready > 0
             && self.supervisors.iter().any(|it| {
                 it.report.deploy_id == 0 && it.copy(&placement.version, CopyState::Failed).is_some()
             });
-        if is_stopped || (placement.ready >= placement.copies && !is_outdated && !is_behind) {
+        if placement.is_between_copies || (placement.ready >= placement.copies && !is_outdated && !is_behind)
+        {
             return placement;
         }
         let waiting = self.supervisors.iter().find(|it| fleet.unprepared(versions, it).is_some());

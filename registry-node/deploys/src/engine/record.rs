@@ -66,7 +66,7 @@ pub struct DeployPlan {
     /// Whether the old version stops before the new one starts.
     #[serde(default, deserialize_with = "json_only::deserialize")]
     pub stop_first: bool,
-    /// Whether it goes ahead although lost balancers may lose requests.
+    /// Whether it goes ahead although no balancer is connected.
     #[serde(default, deserialize_with = "json_only::deserialize")]
     pub ignores_lost: bool,
     /// Whether the caller has declined the service's default standby.

@@ -309,7 +309,7 @@ impl RunningDeploy {
                 .or_else(|| repeated_restarts(view.fleet.supervisors, deploy.id, view.now))
                 .filter(|_| deploy.undoes == 0)
         };
-        // Once the old version has stopped, a rollback no longer helps a lost balancer.
+        // Once the old version has stopped, a rollback would only keep the requests waiting.
         let lost =
             || view.fleet.objection(deploy, &[State::Lost]).filter(|_| !rows.versions.orders.stops_old);
         // A crash also fails requests, but its report says more.
@@ -331,14 +331,6 @@ impl RunningDeploy {
             let waited = held.min(view.now - self.ordered.1.max(self.last_stopping));
             self.last_incomplete = view.now;
             return start::next(rows, deploy, view, (self.began, waited)).or_time_out(deploy, waited);
-        }
-        if rows.versions.orders.paused && rows.versions.orders.deploy_owns_pause() {
-            // After a rollback of the registry, the hosts may have to start the new version once more.
-            if view.fleet.needs_pause() {
-                self.last_healthy = view.now;
-                return Next::WaitFor(format!("a ready instance of {}", deploy.name(Side::New)));
-            }
-            return Next::Apply(Decision::order("resume", rows, |it| it.paused = false));
         }
         // A new leader knows nothing about a worker, or about the hosts of a renewal, until they report.
         if let Some(host) =

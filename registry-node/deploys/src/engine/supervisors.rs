@@ -12,8 +12,6 @@ use serde::{Deserialize, Serialize};
 pub use flux_records::SUPERVISOR_ID_KEY;
 /// A supervisor has vanished after this much silence. It calls at least every two seconds, and fails over within four.
 pub const VANISHED_AFTER: Duration = Duration::from_secs(8);
-/// How long a pause outlasts the silence of the supervisor that has asked for it. No request is held for longer.
-const PAUSE_KEPT_FOR: Duration = Duration::from_secs(120);
 /// A failure counts once its supervisor is heard this much later. A host that dies fails requests too, but stays silent.
 const SURVIVAL: Duration = Duration::from_millis(100);
 
@@ -111,16 +109,6 @@ impl Supervisor {
 
     pub fn has_vanished(&self, now: Duration) -> bool {
         self.silence(now) >= VANISHED_AFTER
-    }
-
-    /// Returns whether it was between two copies when it last reported, and may still return with the new one.
-    pub fn is_between_copies(&self, now: Duration) -> bool {
-        self.report.state.wants_pause && self.may_return(now)
-    }
-
-    /// Returns whether it reports, or may do so again while requests are held for it.
-    pub fn may_return(&self, now: Duration) -> bool {
-        !self.report.leaving && self.silence(now) < PAUSE_KEPT_FOR
     }
 
     /// Returns whether it has appeared on the host of `old` since the last report of that supervisor.

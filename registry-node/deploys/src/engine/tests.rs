@@ -233,7 +233,7 @@ impl World {
     }
 
     fn assignment(&self, id: &str) -> Option<Assignment> {
-        self.engine.assignment((&self.catalog, &self.tracker), &web(), id, self.now)
+        self.engine.assignment((&self.catalog, &self.tracker), &web(), id)
     }
 
     /// Returns the assignment of a supervisor, which first calls if the leader does not know it.

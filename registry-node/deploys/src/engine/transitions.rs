@@ -268,9 +268,6 @@ impl ServiceDeploys {
     /// Gives all requests back to the old release. The supervisors keep the new one until the balancers have confirmed.
     pub(super) fn roll_back(&mut self, ending: Ending, reason: String, at_ms: u64) {
         roll_back(self.latest(), ending, reason, at_ms);
-        let has_requests = !self.latest().workers;
-        let orders = &mut self.versions.orders;
-        orders.paused |= orders.stops_old && has_requests;
         self.update_routing();
     }
 
@@ -330,9 +327,9 @@ pub fn for_backup(key: &str, row: &Arc<[u8]>) -> Arc<[u8]> {
             versions.has_candidate &= !versions.orders.is_renewing;
             // A restore must not run a task again, hold requests or stop copies.
             versions.orders.end_deploy();
-            (versions.orders.assigned, versions.orders.paused, versions.orders.aborted_task) =
-                (None, false, 0);
-            versions.orders.has_gap = false;
+            versions.orders.end_holds();
+            versions.orders.assigned = None;
+            versions.orders.aborted_task = 0;
             encode(&versions)
         })
     };

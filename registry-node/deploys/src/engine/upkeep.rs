@@ -1,5 +1,4 @@
-//! The transitions that belong to no running deploy: the service's first start, the pauses that supervisors ask for, and
-//! the end of what earlier deploys have left.
+//! The transitions that belong to no running deploy: the service's first start, and the end of what earlier deploys have left.
 
 use std::time::Duration;
 
@@ -17,17 +16,8 @@ pub(super) fn step(
 ) -> Option<(&'static str, ServiceDeploys)> {
     let mut next = rows.clone();
     let orders = &mut next.versions.orders;
-    // A new leader keeps a pause and a gap until it knows that no host needs them.
-    let is_unsure = || fleet.unheard_since(Duration::ZERO).is_some();
-    let needs_pause = fleet.needs_pause() || (orders.paused && is_unsure());
-    orders.has_gap = fleet.has_gap() || (orders.has_gap && is_unsure());
-    // A deploy that stops first ends its pause by itself.
-    if orders.paused != needs_pause && (!orders.paused || !orders.deploy_owns_pause()) {
-        orders.paused = needs_pause;
-        return Some((if needs_pause { "pause" } else { "resume" }, next));
-    }
-    if orders.has_gap != rows.versions.orders.has_gap {
-        return Some((if orders.has_gap { "begin_gap" } else { "end_gap" }, next));
+    if orders.end_holds() {
+        return Some(("resume", next));
     }
     if orders
         .standby

@@ -60,6 +60,6 @@ fn placement(from: Placement) -> pb::Placement {
         let to = to.digests.insert(pb::SetupDigests::default());
         (to.key, to.flags, to.variables) = (from.key, from.flags, from.variables);
     }
-    (to.kept, to.restarts, to.blocks_deploys) = (from.kept, from.restarts, from.blocks_deploys);
+    (to.restarts, to.blocks_deploys) = (from.restarts, from.blocks_deploys);
     to
 }

@@ -1,6 +1,7 @@
 //! The result of a deploy barrier.
 
 use std::fmt;
+use std::net::IpAddr;
 use std::time::Duration;
 
 use flux_records::Cause;
@@ -31,7 +32,7 @@ pub struct BarrierReport {
     pub cut: u32,
     #[doc(hidden)]
     #[serde(skip)]
-    pub stopped: Vec<String>,
+    pub unaware: Vec<IpAddr>,
     /// What is left of the deadline for the requests of the participant that has applied a drain last.
     #[serde(skip)]
     pub(crate) time_left: Duration,
@@ -106,7 +107,7 @@ impl From<wire::BarrierResponse> for BarrierReport {
             warnings: response.warnings,
             budget: response.budget.map(|wire::Budget { min_ready, ready }| Budget { min_ready, ready }),
             cut: 0,
-            stopped: response.stopped,
+            unaware: response.unaware.iter().filter_map(|address| address.parse().ok()).collect(),
             time_left: Duration::ZERO,
             min_drain_left: Duration::from_secs(response.min_drain_left_s.into()),
         }

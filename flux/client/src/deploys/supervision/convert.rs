@@ -23,10 +23,10 @@ pub(super) fn set_report(to: &mut wire::FollowRequest, from: SupervisorState) {
         copies,
         has_started,
         task,
-        wants_pause,
+        is_between_copies,
         notes,
         output,
-        can_keep,
+        is_outdated,
         can_renew,
         image,
         next_image,
@@ -39,11 +39,11 @@ pub(super) fn set_report(to: &mut wire::FollowRequest, from: SupervisorState) {
     to.health = health.into_iter().map(health_report).collect();
     to.hang_ms = hang_ms;
     to.hung_copies = hung_copies;
-    (to.can_keep, to.can_renew, to.restarts) = (can_keep, can_renew, restarts);
+    (to.can_keep, to.can_renew, to.restarts) = (is_outdated, can_renew, restarts);
     to.digests = digests.map(wire_digests);
     [to.image, to.next_image] = [image, next_image].map(|it| PinnedImage::text(it.as_ref()));
     (to.copies, to.task) = (copies.into_iter().map(copy).collect(), task.map(task_report));
-    (to.has_started, to.wants_pause, to.notes, to.output) = (has_started, wants_pause, notes, output);
+    (to.has_started, to.wants_pause, to.notes, to.output) = (has_started, is_between_copies, notes, output);
 }
 
 fn health_report(from: HealthReport) -> wire::FollowerHealth {
@@ -66,7 +66,6 @@ fn copy(from: CopyReport) -> wire::FollowerCopy {
         CopyState::Ready => State::Ready,
         CopyState::Failed => State::Failed,
         CopyState::Stopping => State::Stopping,
-        CopyState::Kept => State::Kept,
         _ => State::Unspecified,
     });
     to
@@ -97,13 +96,10 @@ fn orders(from: wire::FollowerOrders) -> Result<Orders, Error> {
     let wire::FollowerOrders {
         delays_start,
         stops_old,
-        may_stop,
         is_rollback,
         reverts,
         allow_status_change,
-        keeps_copies,
         renews,
-        is_paused,
         checks_first,
         aborted_task,
         ..
@@ -116,18 +112,15 @@ fn orders(from: wire::FollowerOrders) -> Result<Orders, Error> {
         task,
         delays_start,
         stops_old,
-        may_stop,
         is_rollback,
         reverts,
         standby,
         checks,
         allow_status_change,
-        keeps_copies,
         lost: Some(lost).filter(|lost| !lost.names.is_empty()),
         recorded: from.recorded.map(release).transpose()?.unwrap_or_default(),
         next: from.next.map(release).transpose()?,
         renews,
-        is_paused,
         checks_first,
         aborted_task,
         working: from.working,

@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use failpoints::Bug;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Command, DRAIN_MIN, Registration, ShutdownOptions, deadline, retirement};
@@ -90,7 +91,7 @@ impl Registration {
         }
         let is_lost =
             result.as_ref().is_err_and(|error| matches!(error.code(), Code::NotFound | Code::Superseded));
-        if is_lost {
+        if is_lost && !failpoints::is(Bug::LapsedCopyNotDrained) {
             result = match self.request(Command::Reinstate).await {
                 Ok(()) => {
                     retirement::wait(&self.dispatcher, self.instance(), deadline, true, &mut observe).await

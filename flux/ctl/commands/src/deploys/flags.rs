@@ -111,7 +111,7 @@ pub(super) struct Replace {
     /// If another deploy is running, wait for it instead of failing. Deploys that were queued earlier go first.
     #[arg(long)]
     pub(super) queue: bool,
-    /// Go ahead although no balancer is connected, or although the old copies cannot keep running for a lost balancer.
+    /// Go ahead although no balancer is connected.
     #[arg(long)]
     ignore_lost_balancers: bool,
     /// Return once the deploy or restart has started.

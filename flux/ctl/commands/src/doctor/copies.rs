@@ -44,7 +44,7 @@ pub(super) fn judge(
         });
     }
     let placements = services.values().flat_map(|service| &service.placements);
-    findings.extend(placements.flat_map(|it| [kept(it), crashes(it), command(it)]).flatten());
+    findings.extend(placements.flat_map(|it| [crashes(it), command(it)]).flatten());
     findings.extend(services.iter().flat_map(|(name, service)| differences(name, service)));
     // Expired instances that serve have a finding of their own.
     let unserved = services.values().filter_map(|service| service.unserved.as_ref());
@@ -109,17 +109,6 @@ fn differences(name: &str, service: &Availability) -> Vec<Finding> {
         remedy: remedy.clone(),
     };
     known.chain(unknown).map(finding).collect()
-}
-
-fn kept(Placement { service, host, kept, .. }: &Placement) -> Option<Finding> {
-    (!kept.is_empty()).then(|| Finding {
-        check: "copies", about: About::LossOfAny,
-        severity: Severity::Warning,
-        message: format!("{service} on {host} keeps {kept}"),
-        remedy: "they stop once the balancer has confirmed their drain, or after a day; if it is gone, run `registryctl \
-                 balancers remove NAME`"
-            .to_owned(),
-    })
 }
 
 fn crashes(Placement { service, host, restarts, problem, .. }: &Placement) -> Option<Finding> {

@@ -1,19 +1,16 @@
-//! Finds the pauses that no one may end, because a command or an operator has left them behind.
+//! Finds the pauses that no one may end, because an operator has left them behind.
 
 use flux_client::Client;
 use flux_client::tables::{Table, notices};
 use flux_input::command;
-use flux_records::{Notice, Pause, PauseOwner, Topic};
+use flux_records::{Notice, Pause, Topic};
 
 use super::checks::{About, Finding, Severity};
 
-/// A pause is a problem once requests fail. A deploy ends its own pause, and a stop is meant to refuse requests.
+/// A pause is a problem once requests fail. A stop is meant to refuse requests.
 pub(super) async fn examine(client: &Client) -> Vec<Finding> {
     let Ok(table) = Box::pin(client.read_table(Table::Pauses, "")).await else { return Vec::new() };
-    let is_left = |row: &[u8]| {
-        matches!(serde_json::from_slice::<Pause>(row), Ok(Pause::Paused { .. }))
-            && PauseOwner::of(row) != PauseOwner::Deploy
-    };
+    let is_left = |row: &[u8]| matches!(serde_json::from_slice::<Pause>(row), Ok(Pause::Paused { .. }));
     let paused = table.rows.into_iter().filter_map(|(service, row)| is_left(&row?.value).then_some(service));
     let reports = Box::pin(client.reports_on(Topic::Traffic, None)).await.unwrap_or_default();
     let finding = |name: String| {

@@ -63,7 +63,7 @@ pub struct Install {
     /// with the SDK. It implies --pass-credentials. May be repeated.
     #[arg(long, value_name = "GRANT", value_delimiter = ',', value_parser = grant, conflicts_with = "image")]
     grant: Vec<String>,
-    /// Replace the copies although no balancer is connected, or although they cannot keep running for a lost balancer.
+    /// Replace the copies although no balancer is connected.
     #[arg(long)]
     ignore_lost_balancers: bool,
     #[command(flatten)]

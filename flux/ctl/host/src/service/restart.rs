@@ -1,18 +1,18 @@
 //! Moves a service's unit to the installed program. Its supervisor hands over if it can. Otherwise the unit restarts, and
-//! the balancers hold its requests meanwhile, unless other hosts can take them.
+//! its requests wait for the new copies, unless other hosts can take them.
 
-use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
-use flux_client::internal::{is_retiring, own_status, retire_now};
-use flux_client::{Client, Instance, Status};
+use flux_client::internal::{is_retiring, own_status};
+use flux_client::{Instance, Status};
+use flux_commands::losses;
 use flux_session::host::layout::Layout;
 use flux_session::{CliError, Session};
 use flux_supervisor::{HandoverRefusal, UnitStatus, ask_for_handover};
+use proto::registry::v1::loss::Need;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Service;
-use super::hold::{Notice, has_substitutes};
 use crate::servers::running::{self, State};
 use crate::servers::turn::{Obstacle, POLL_INTERVAL, Turns, wait};
 use crate::system::{failpoint, journal};
@@ -34,13 +34,12 @@ pub(crate) struct Restarts<'a> {
     pub force: bool,
 }
 
-/// What a restart needs so that no request fails.
-#[derive(Default)]
-struct Cover {
-    /// The host for which to give a [`Notice`].
-    notice: Option<String>,
-    /// The copies in rotation, if no other host can take their requests.
-    only_copies: Vec<Instance>,
+/// Where the requests of a service go while its unit restarts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cover {
+    OtherHosts,
+    /// They wait for the new copies.
+    Wait,
 }
 
 impl Restarts<'_> {
@@ -98,25 +97,13 @@ impl Restarts<'_> {
         service: &Service<'_>,
         cover: Cover,
     ) -> Result<(), CliError> {
-        let (name, token) = (service.name, self.layout.read(&service.token)?.unwrap_or_default());
-        let client = self.layout.client(session, token.trim())?;
+        let name = service.name;
         Box::pin(service.keep_host_names()).await?;
-        if !cover.only_copies.is_empty() {
+        if cover == Cover::Wait {
             session.log(&format!("holding the requests of {name}, which no other host can take"));
         }
-        let notice = match &cover.notice {
-            Some(host) => Some(Box::pin(Notice::give(&client, name, host)).await?),
-            None => None,
-        };
         failpoint::reach(&format!("upgrade-restart-{name}"));
-        let result = tokio::select! {
-            result = Box::pin(service.restart(session)) => result,
-            never = Box::pin(service.force_drain(&client, &cover.only_copies)) => match never {},
-        };
-        if let Some(notice) = notice {
-            notice.withdraw().await;
-        }
-        result
+        Box::pin(service.restart(session)).await
     }
 
     /// Checks that the unit may restart now.
@@ -142,11 +129,12 @@ impl Restarts<'_> {
                 format!("run `registryctl up {id}`, stop {}, or give --force", service.unit),
             )?;
         }
-        own.retain(|copy| copy.status == Status::Up);
-        let Some(copy) = own.iter().max_by_key(|it| it.reg_rev) else { return Ok(Cover::default()) };
-        let notice = Some(copy.host.clone());
-        if Box::pin(has_substitutes(session, name, hosts.to_vec())).await? {
-            return Ok(Cover { notice, only_copies: Vec::new() });
+        if own.iter().all(|copy| copy.status != Status::Up) {
+            return Ok(Cover::OtherHosts);
+        }
+        let losses = Box::pin(losses::read(session, Some(name), hosts.to_vec())).await?;
+        if losses.iter().all(|loss| loss.need() == Need::MinReady) {
+            return Ok(Cover::OtherHosts);
         }
 
         let placements = Box::pin(client.placements(Some(name))).await?.value;
@@ -161,7 +149,7 @@ impl Restarts<'_> {
                 other.host, other.problem
             )));
         }
-        Ok(Cover { notice, only_copies: own })
+        Ok(Cover::Wait)
     }
 }
 
@@ -204,20 +192,6 @@ impl Service<'_> {
                 "the supervisor of {unit} ended during its handover: {error}; see `journalctl -u {unit}`"
             )))),
             Err(_) => Err(Obstacle::Wait(format!("the supervisor of {unit} to respond"))),
-        }
-    }
-
-    /// Drains `copies` once the unit is stopping. Their supervisor would wait for `minReady`, while requests are held.
-    pub(super) async fn force_drain(&self, client: &Client, copies: &[Instance]) -> Infallible {
-        loop {
-            sleep(POLL_INTERVAL).await;
-            if !copies.is_empty() && self.property("ActiveState").await == "deactivating" {
-                for copy in copies {
-                    // It fails if the copy is gone.
-                    let _ = Box::pin(retire_now(client, copy)).await;
-                }
-                return std::future::pending().await;
-            }
         }
     }
 

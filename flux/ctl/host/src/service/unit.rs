@@ -8,7 +8,6 @@ use flux_session::{CliError, Session};
 use flux_supervisor::{UnitStatus, ignore_lost_balancers};
 
 use super::account::{Supervisor, find_user};
-use super::hold::Notice;
 use super::sandbox::{DROP_INS, MEMORY_DROP_IN, SANDBOX_DROP_IN, Sandbox};
 use super::variables::VariableChanges;
 use super::{Service, hints, interruptible};
@@ -81,8 +80,6 @@ impl Service<'_> {
         if replaces {
             Box::pin(self.mind_lost_balancers(session, files, supervisor.as_ref(), restarts)).await?;
         }
-        // A lost balancer would not confirm the hold.
-        let held_host = if replaces && restarts && !files.ignores_lost { self.host().await } else { None };
         let needs_trial = is_running && restarts;
         let old_responses = match needs_trial {
             true => Box::pin(self.measure(session, self.host().await.as_deref())).await,
@@ -122,18 +119,7 @@ impl Service<'_> {
         }
         let (since, starts_anew) = (SystemTime::now(), restarts || !is_running);
         let start = Box::pin(async {
-            let notice = match &held_host {
-                Some(host) => {
-                    Box::pin(Notice::offer(session, &self.layout.client(session, token)?, self.name, host))
-                        .await
-                }
-                None => None,
-            };
-            let started = self.start(session, changes, verb.filter(|_| is_running), starts_anew).await;
-            if let Some(notice) = notice {
-                notice.withdraw().await;
-            }
-            started?;
+            self.start(session, changes, verb.filter(|_| is_running), starts_anew).await?;
             if needs_trial {
                 self.try_copies(session, files.host.as_deref(), old_responses.as_ref()).await?;
             }
@@ -142,10 +128,7 @@ impl Service<'_> {
         let result = interruptible(session, start).await;
         let Err(error) = result else {
             if replaces && let Some(lost) = Box::pin(balancers::silent(session)).await {
-                session.log(&format!(
-                    "warning: {} has not confirmed the change; `registryctl doctor` names the old copies that keep running",
-                    lost.names
-                ));
+                session.log(&format!("warning: {} has not confirmed the change", lost.names));
             }
             return Ok(verb.is_some() || !is_running);
         };
@@ -169,7 +152,7 @@ impl Service<'_> {
         Err(CliError::Exit(code))
     }
 
-    /// Fails if replacing the running copies would harm a lost balancer, unless the user has accepted that.
+    /// Fails if no balancer is connected that could use the new copies, unless the user has accepted that.
     async fn mind_lost_balancers(
         &self,
         session: &Session<'_>,
@@ -183,12 +166,7 @@ impl Service<'_> {
             }
             return Ok(());
         }
-        let cannot_keep = match restarts {
-            true => Some("this change restarts the unit"),
-            false => files.flags.check()?.stops_first().then_some("--stop-first stops them"),
-        };
-        let objection =
-            async || balancers::silent(session).await.and_then(|lost| lost.objection(cannot_keep));
+        let objection = async || balancers::silent(session).await.and_then(|lost| lost.objection());
         match balancers::outwait_silence(session, Option::<String>::is_some, objection).await {
             Some(why) => Err(CliError::TimedOut {
                 what: format!("cannot change {}: {why}", self.name),

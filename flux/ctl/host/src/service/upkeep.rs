@@ -1,11 +1,10 @@
 //! What `upgrade`, `reset` and `hosts address` do to each installed service.
 
-use flux_client::{Code, Status};
+use flux_client::Code;
 use flux_session::host::layout::{Layout, failed};
 use flux_session::{CliError, Session};
 
 use super::Service;
-use super::hold::{Notice, has_substitutes};
 use crate::config::service_files::installed;
 use crate::system::changes::Changes;
 use crate::system::units;
@@ -36,8 +35,8 @@ pub(crate) async fn discard(
     service.remove_files(session, changes, &own_lines, false)
 }
 
-/// Restarts a service, and removes what it has left at the `old` addresses. If no other host serves it, the balancers
-/// hold its requests meanwhile.
+/// Restarts a service, and removes what it has left at the `old` addresses. If no other host serves it, its requests
+/// wait meanwhile.
 pub(crate) async fn renumber(
     session: &Session<'_>,
     layout: &Layout,
@@ -53,24 +52,7 @@ pub(crate) async fn renumber(
     if layout.is_system {
         Box::pin(service.keep_host_names()).await?;
         Box::pin(service.record_nat(session)).await?;
-        let as_service = layout.client(session, layout.read(&service.token)?.unwrap_or_default().trim())?;
-        let mut notice = None;
-        let mut only_copies = &own[..0];
-        if let Some(copy) = own.iter().filter(|it| it.status == Status::Up).max_by_key(|it| it.reg_rev) {
-            let addresses = Vec::from_iter(old.iter().copied().chain([&host]).cloned());
-            if !Box::pin(has_substitutes(session, name, addresses)).await.map_err(failure)? {
-                only_copies = &own;
-            }
-            notice = Box::pin(Notice::offer(session, &as_service, name, &copy.host)).await;
-        }
-        let result = tokio::select! {
-            result = Box::pin(units::control(session, "try-restart", &service.unit)) => result,
-            never = Box::pin(service.force_drain(&as_service, only_copies)) => match never {},
-        };
-        if let Some(notice) = notice {
-            notice.withdraw().await;
-        }
-        result?;
+        Box::pin(units::control(session, "try-restart", &service.unit)).await?;
     }
     // A supervisor that has lost its address cannot deregister.
     for instance in own.iter().filter(|it| it.host != host) {

@@ -51,7 +51,7 @@ pub enum Action {
     },
     /// Start a copy. Call `Plan::healthy` and `Plan::ready` as it comes up, and `Plan::ended` last.
     Start(Start),
-    /// Drain and stop a copy. If a balancer has not seen an unforced drain, call `Plan::kept` and wait for it.
+    /// Drain and stop a copy.
     Stop {
         /// The copy.
         id: u64,
@@ -67,7 +67,7 @@ pub enum Action {
     },
     /// Bring a copy up again if it is still draining. Otherwise let it end.
     Resume(u64),
-    /// Stop a drained copy that keeps running. It answers `Plan::kept` and `Plan::spared`.
+    /// Stop a drained copy that keeps running. It answers `Plan::spared`.
     Release(u64),
     /// Stop the command of `--before-deploy`. Its work then fails.
     AbortCommand,
@@ -122,6 +122,8 @@ pub struct Start {
     pub slot: u32,
     /// How long it may take.
     pub role: Role,
+    /// Whether the copies of other releases have stopped for it, so that requests may be waiting.
+    pub stops_first: bool,
     /// What it must pass before it registers.
     pub comparison: Option<Comparison>,
 }
@@ -146,8 +148,6 @@ pub struct Comparison {
     pub checks: Checks,
     /// Whether the new copy may respond with 400 to 499.
     pub allow_status_change: bool,
-    /// Whether the balancers hold the service's requests, including those that a check causes.
-    pub is_paused: bool,
     /// Whether a failed check counts although the responses of the old copy have been lost.
     pub needs_baseline: bool,
 }

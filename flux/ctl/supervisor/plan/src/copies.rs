@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
-use flux_records::supervision::Orders;
 use flux_records::supervision::{
     CopyState::{Ready, Starting, Stopping},
     Profile,
 };
 
-use super::{Action, Comparison, Keeping, Plan, PlannedCopy, Role, Start};
+use super::{Action, Comparison, Plan, PlannedCopy, Role, Sparing, Start};
 
 /// A release that should run, and how its copies start.
 pub(super) struct Goal {
@@ -23,14 +22,11 @@ pub(super) struct Goal {
 
 impl Plan {
     pub(super) fn reconcile(&mut self, now: Instant) {
-        if self.awaits_pause() {
-            return;
-        }
         self.choose_candidate();
         let new = self.replacement_goal().or_else(|| self.candidate_goal());
         let stops_old = self.orders.stops_old || new.as_ref().is_some_and(|goal| goal.stops_first);
         if stops_old && self.candidate != self.wanted {
-            // The requests stay held until the old release has had a fresh attempt.
+            // Requests will wait for the old release, so it gets a fresh attempt without a pause.
             self.setbacks.clear();
         }
         let wanted = self.wanted.filter(|_| !stops_old && !self.is_delayed());
@@ -76,7 +72,6 @@ impl Plan {
             (copy.state, copy.detail) = (Stopping, String::new());
             self.actions.push(Action::Stop { id: copy.id, force: makes_room || copy.is_exclusive });
         }
-        self.release_kept(makes_room);
         self.release_spared(makes_room);
     }
 
@@ -96,7 +91,6 @@ impl Plan {
             if let Some(copy) = self.copies.iter_mut().find(occupies) {
                 if copy.can_resume && !is_blocked {
                     (copy.state, copy.healthy_since, copy.can_resume) = (Starting, None, false);
-                    (copy.keeping, copy.has_lost_trial) = (Keeping::NotAsked, false);
                     copy.health = None;
                     self.actions.push(Action::Resume(copy.id));
                 }
@@ -108,7 +102,7 @@ impl Plan {
 
     pub(super) fn start(&mut self, goal: &Goal, slot: u32) {
         self.last_id += 1;
-        let Goal { release, role, .. } = *goal;
+        let Goal { release, role, stops_first, .. } = *goal;
         let (id, is_on_trial) = (self.last_id, self.wanted != Some(release));
         self.has_started |= !is_on_trial;
         self.copies.push(PlannedCopy {
@@ -119,16 +113,14 @@ impl Plan {
             detail: String::new(),
             healthy_since: None,
             is_on_trial,
-            has_lost_trial: false,
-            is_exclusive: is_on_trial && goal.stops_first,
+            is_exclusive: is_on_trial && stops_first,
             can_resume: false,
-            keeping: Keeping::NotAsked,
+            sparing: Sparing::NotAsked,
             health: None,
             is_dismissed: false,
         });
-        let Orders { is_paused, checks_first, .. } = self.orders;
-        let comparison =
-            goal.comparison.clone().map(|it| Comparison { is_paused, needs_baseline: checks_first, ..it });
+        let needs_baseline = self.orders.checks_first;
+        let comparison = goal.comparison.clone().map(|it| Comparison { needs_baseline, ..it });
         let version = self.releases[&release].version.clone();
         let generation = self
             .orders
@@ -136,7 +128,7 @@ impl Plan {
             .as_ref()
             .filter(|_| self.candidate == Some(release))
             .map_or(0, |it| it.generation);
-        self.actions.push(Action::Start(Start { id, release, version, generation, slot, role, comparison }));
+        self.actions.push(Action::Start(Start { id, release, version, generation, slot, role, stops_first, comparison }));
     }
 
     /// Returns the checks of the running deploy or restart.
@@ -159,6 +151,16 @@ impl Plan {
     pub(super) fn has_fallback(&self) -> bool {
         let mut earlier = self.copies.iter().filter(|it| Some(it.release) != self.wanted && !it.is_on_trial);
         earlier.any(|copy| copy.is_healthy() && !self.is_standby(copy))
+    }
+
+    /// Returns the copy to which the old ports of `slot` lead. A copy on trial counts only if no other may run beside it.
+    pub fn current_copy(&self, slot: u32) -> Option<u64> {
+        let serves = |copy: &&PlannedCopy| {
+            let is_chosen = !copy.is_on_trial || copy.is_exclusive;
+            copy.slot == slot && copy.is_healthy() && is_chosen && !self.is_standby(copy)
+        };
+        let rank = |copy: &&PlannedCopy| (copy.is_failing(), copy.state != Ready, Some(copy.release) != self.wanted);
+        self.copies.iter().filter(serves).min_by_key(rank).map(|copy| copy.id)
     }
 
     /// Returns whether the first start waits for `--before-deploy`.

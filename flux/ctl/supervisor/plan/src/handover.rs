@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use flux_records::supervision::CopyState::Ready;
 
-use super::{Cause, Keeping, Load, Plan, PlannedCopy, Role, Start};
+use super::{Cause, Load, Plan, PlannedCopy, Role, Sparing, Start};
 
 impl Plan {
     /// Returns whether the ready copies are all that another plan must know to continue.
@@ -38,10 +38,9 @@ impl Plan {
                 detail: String::new(),
                 healthy_since: Some(now),
                 is_on_trial: false,
-                has_lost_trial: false,
                 is_exclusive: false,
                 can_resume: false,
-                keeping: Keeping::NotAsked,
+                sparing: Sparing::NotAsked,
                 health: None,
                 is_dismissed: false,
             });
@@ -52,6 +51,7 @@ impl Plan {
                 generation: 0,
                 slot,
                 role: Role::First,
+                stops_first: false,
                 comparison: None,
             });
         }

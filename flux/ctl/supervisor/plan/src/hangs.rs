@@ -10,7 +10,7 @@ use flux_records::supervision::CopyState::{Ready, Stopping};
 use flux_records::supervision::{HANGS_PERIOD, HealthReport};
 
 use super::copies::Goal;
-use super::{Action, Dismissal, Keeping, Plan, PlannedCopy, Role};
+use super::{Action, Dismissal, Plan, PlannedCopy, Role};
 
 /// How long a substitute must serve before the hung copy drains. If the cause is overload, the substitute falls silent within
 /// this time too, and the relieved copy responds again.
@@ -27,6 +27,16 @@ pub struct Health {
     pub report: HealthReport,
     /// Since when it has owed a response, if that is overdue.
     pub silent_since: Option<Instant>,
+}
+
+/// Whether a hung copy keeps running after its drain.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sparing {
+    NotAsked,
+    /// See [`Plan::spared`].
+    Spared,
+    /// It has been released, or has exited.
+    Over,
 }
 
 /// The attempts of one supervisor.
@@ -73,7 +83,7 @@ impl PlannedCopy {
     }
 
     pub(super) fn is_spared(&self) -> bool {
-        matches!(self.keeping, Keeping::Spared)
+        self.sparing == Sparing::Spared
     }
 
     fn is_among(&self, ids: &[String]) -> bool {
@@ -93,9 +103,9 @@ impl Plan {
     /// Notes that a hung copy has drained and is deregistered, and keeps running until [`Action::Release`] at the latest. Neither
     /// a deploy nor the next attempt waits for it.
     pub fn spared(&mut self, id: u64) {
-        let waits = |copy: &&mut PlannedCopy| copy.is_dismissed && matches!(copy.keeping, Keeping::NotAsked);
+        let waits = |copy: &&mut PlannedCopy| copy.is_dismissed && copy.sparing == Sparing::NotAsked;
         if let Some(copy) = self.copies.iter_mut().find(|copy| copy.id == id).filter(waits) {
-            copy.keeping = Keeping::Spared;
+            copy.sparing = Sparing::Spared;
         }
     }
 
@@ -104,7 +114,7 @@ impl Plan {
         let mut slots = BTreeSet::new();
         for copy in self.copies.iter_mut().filter(|copy| copy.is_spared()) {
             if makes_room || !slots.insert(copy.slot) {
-                copy.keeping = Keeping::Over;
+                copy.sparing = Sparing::Over;
                 self.actions.push(Action::Release(copy.id));
             }
         }

@@ -3,23 +3,20 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use flux_records::LostBalancers;
 use flux_records::supervision::{SAVE_TIME_MAX, Task, TaskKind, TaskReport, TaskState};
 
 use super::copies::Goal;
-use super::{Action, Cause, Comparison, Failure, Plan, PlannedCopy, Role, Settings, Work};
+use super::{Action, Cause, Comparison, Failure, Plan, Role, Settings, Work};
 
 /// How long the ready copies of a reload must keep running before they replace the old ones.
 pub const RELOAD_HOLD: Duration = Duration::from_secs(5);
 
-/// How long the old copies wait for the balancers to hold the requests. They then stop anyway, after a drain.
-const PAUSE_WAIT: Duration = Duration::from_secs(20);
-
-/// How long the requests stay held while the other copies save their data, and the wanted release starts again.
+/// How long a failed job waits while its copies save their data, and the wanted release starts again.
 const RESTORE_WAIT: Duration = SAVE_TIME_MAX.saturating_add(Duration::from_secs(60));
 
 pub(super) struct Job {
     pub release: u64,
-    pub wants_pause: bool,
     /// When the current step stops waiting.
     pub deadline: Option<Instant>,
     pub origin: Origin,
@@ -32,8 +29,6 @@ pub(super) struct Job {
     is_working: bool,
     /// Whether it has been told to stop that work.
     is_aborted: bool,
-    /// Whether it goes ahead although balancers are lost.
-    ignores_lost: bool,
     outcome: (TaskState, String),
 }
 
@@ -45,8 +40,6 @@ pub(super) enum Origin {
     Deploy,
     /// The candidate of a restart, on a host whose copies cannot overlap.
     Candidate,
-    /// The wanted release, or the candidate of a deploy that stops first, cannot run beside the copies that serve.
-    Changeover,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -56,8 +49,6 @@ pub(super) enum Step {
     Prepare,
     /// Keep the release for the deploy's candidate.
     Keep,
-    /// Have the balancers hold the requests.
-    Pause,
     /// Run the release on trial until its copies are ready.
     Try,
     /// Keep it on trial for [`RELOAD_HOLD`].
@@ -66,11 +57,9 @@ pub(super) enum Step {
     AwaitVerdict,
     /// Make it the wanted one.
     Commit,
-    /// Have the balancers hold the requests, because the wanted release or the candidate must start in place of other copies.
-    PauseForWanted,
-    /// Wait until that release serves.
+    /// Wait until the wanted release serves again.
     Restore,
-    /// Wait until the copies that have lost have ended, or are kept.
+    /// Wait until the copies that have lost have ended.
     Settle,
 }
 
@@ -81,7 +70,12 @@ impl Job {
 
     /// Returns whether it may still fail.
     pub fn is_open(&self) -> bool {
-        !matches!(self.steps.front(), Some(Step::PauseForWanted | Step::Restore | Step::Settle))
+        !matches!(self.steps.front(), Some(Step::Restore | Step::Settle))
+    }
+
+    /// Returns whether it has the old copies stop first, and their successors are not ready yet.
+    pub fn is_between_copies(&self) -> bool {
+        self.settings.profile.stop_first && matches!(self.steps.front(), Some(Step::Try | Step::Restore))
     }
 
     fn is_on_trial(&self) -> bool {
@@ -91,8 +85,6 @@ impl Job {
     fn next_step(&mut self) {
         self.steps.pop_front();
         (self.is_working, self.deadline) = (false, None);
-        self.wants_pause &=
-            !matches!(self.steps.front(), Some(Step::Hold | Step::AwaitVerdict | Step::Settle));
     }
 
     /// Replaces the remaining steps. It does not interrupt `--before-deploy`.
@@ -102,8 +94,7 @@ impl Job {
             return self.steps.truncate(1);
         }
         self.steps = match (self.is_on_trial(), self.settings.profile.stop_first) {
-            (true, true) if self.is_at(Step::Try) => [Step::Restore, Step::Settle].into(),
-            (true, true) => [Step::PauseForWanted, Step::Restore, Step::Settle].into(),
+            (true, true) => [Step::Restore, Step::Settle].into(),
             (true, false) => [Step::Settle].into(),
             (false, _) => VecDeque::new(),
         };
@@ -124,27 +115,22 @@ impl Plan {
         let comparison = Some(Comparison { allow_status_change: true, ..Comparison::default() });
         let steps = [&[Step::Load], self.replacement_steps(&settings)].concat();
         self.begin(Origin::Reload, release, steps, settings, comparison);
-        if let Some(reason) = self.job.as_ref().and_then(|job| self.objection_to(job)) {
+        let is_refusable = !std::mem::take(&mut self.ignores_lost) && self.old_copy().is_some();
+        if let Some(reason) = self.orders.lost.as_ref().filter(|_| is_refusable).and_then(LostBalancers::objection) {
             self.job.iter_mut().for_each(|job| job.fail(&reason));
         }
         release
     }
 
-    /// Sets whether the next reload goes ahead although balancers are lost.
+    /// Sets whether the next reload goes ahead although no balancer is connected.
     pub fn ignore_lost_balancers(&mut self, ignores: bool) {
         self.ignores_lost = ignores;
-    }
-
-    /// Returns why lost balancers keep `job` from replacing the copies that serve.
-    fn objection_to(&self, job: &Job) -> Option<String> {
-        let lost = self.orders.lost.as_ref().filter(|_| !job.ignores_lost && self.old_copy().is_some())?;
-        lost.objection(job.settings.profile.stop_first.then_some("--stop-first stops them"))
     }
 
     fn replacement_steps(&self, settings: &Settings) -> &'static [Step] {
         match (self.is_delayed(), settings.profile.stop_first) {
             (true, _) => &[Step::Commit],
-            (false, true) => &[Step::Prepare, Step::Pause, Step::Try, Step::Hold, Step::Commit, Step::Settle],
+            (false, true) => &[Step::Prepare, Step::Try, Step::Hold, Step::Commit, Step::Settle],
             (false, false) => &[Step::Try, Step::Hold, Step::Commit, Step::Settle],
         }
     }
@@ -192,7 +178,6 @@ impl Plan {
     ) {
         self.job = Some(Job {
             release,
-            wants_pause: false,
             deadline: None,
             origin,
             settings,
@@ -200,7 +185,6 @@ impl Plan {
             steps: steps.into(),
             is_working: false,
             is_aborted: false,
-            ignores_lost: origin == Origin::Reload && std::mem::take(&mut self.ignores_lost),
             outcome: (TaskState::Done, String::new()),
         });
     }
@@ -224,7 +208,7 @@ impl Plan {
                     self.actions.push(Action::Reloaded(Err(why)))
                 }
                 (Origin::Reload, ..) => self.actions.push(Action::Reloaded(Ok(()))),
-                (Origin::Candidate | Origin::Changeover, ..) | (_, _, None) => {}
+                (Origin::Candidate, ..) | (_, _, None) => {}
                 (_, outcome, Some(task)) => (task.state, task.detail) = outcome,
             }
             return true;
@@ -264,19 +248,6 @@ impl Plan {
                     job.outcome.0 = TaskState::Unchanged;
                 }
             }
-            Step::Pause | Step::PauseForWanted
-                if self.assignment.orders.is_none() || self.profile().worker => {}
-            Step::Pause => {
-                let Some(reason) = self.objection_to(job) else { return self.await_pause(job, now) };
-                self.reject_candidate(release, &Failure::new(&reason));
-                job.fail(&reason);
-            }
-            Step::PauseForWanted if self.serving().is_some() && !self.deploy_stops_old() => {}
-            // Without a copy to stop, the wanted ones start at once.
-            Step::PauseForWanted if !self.copies.iter().any(PlannedCopy::is_healthy) => {
-                job.wants_pause = true
-            }
-            Step::PauseForWanted => return self.await_pause(job, now),
             Step::Try => return self.is_ready(release, &job.settings.profile),
             Step::Hold => return now >= *job.deadline.get_or_insert(now + RELOAD_HOLD),
             Step::AwaitVerdict => return false,
@@ -288,32 +259,14 @@ impl Plan {
             }
             Step::Restore => {
                 let is_late = now >= *job.deadline.get_or_insert(now + RESTORE_WAIT);
-                if self.deploy_stops_old() {
-                    let is_ready = self.candidate.is_none_or(|id| self.is_ready(id, self.profile()));
-                    return is_late || is_ready || self.rejected.is_some();
-                }
                 return is_late || self.wanted.is_none() || self.serving().or(self.failure()).is_some();
             }
             Step::Settle => {
-                let mut ending = self
-                    .copies
-                    .iter()
-                    .filter(|it| !it.is_live() && it.kept_for().is_none() && !it.is_spared());
+                let mut ending = self.copies.iter().filter(|it| !it.is_live() && !it.is_spared());
                 return ending.all(|it| Some(it.release) == self.wanted);
             }
         }
         true
-    }
-
-    /// Asks for the requests to be held, and returns whether the copies may stop.
-    fn await_pause(&mut self, job: &mut Job, now: Instant) -> bool {
-        // A permission that is there before the request belongs to an earlier step.
-        job.wants_pause |= !self.orders.may_stop;
-        let is_late = now >= *job.deadline.get_or_insert(now + PAUSE_WAIT);
-        if is_late {
-            self.note("stopped its copies although the balancers had not confirmed the pause".to_owned());
-        }
-        is_late || job.wants_pause && self.orders.may_stop
     }
 
     pub(super) fn replacement_goal(&self) -> Option<Goal> {
@@ -343,7 +296,7 @@ impl Plan {
         job.fail(&failure.detail);
         let origin = job.origin;
         match origin {
-            Origin::Reload | Origin::Candidate | Origin::Changeover => {}
+            Origin::Reload | Origin::Candidate => {}
             // Another host has run the command meanwhile.
             Origin::FirstStart if !self.is_delayed() => {}
             Origin::Deploy => self.output = failure.output,

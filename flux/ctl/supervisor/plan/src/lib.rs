@@ -4,8 +4,7 @@
 //! a deploy, a rollback, a restart, a reload and a host that returns: run the wanted release, run a new one on trial beside
 //! it, and stop every other copy once the wanted ones are ready. `copies` applies that rule, and `releases` decides which
 //! release is wanted and which is the registry's candidate. `job` takes a reload or a task from the registry through its
-//! steps, and `room` has the requests held while copies that cannot overlap change places. `kept` decides which replaced
-//! copies keep running for a lost balancer, and `hangs` replaces a copy that no longer responds.
+//! steps, `room` lets copies that cannot overlap change places, and `hangs` replaces a copy that no longer responds.
 //!
 //! After each input, and at [`Plan::wake_at`], carry out [`Plan::actions`] and then send [`Plan::report`].
 
@@ -14,7 +13,6 @@ mod copies;
 mod handover;
 mod hangs;
 mod job;
-mod kept;
 mod releases;
 mod room;
 #[cfg(test)]
@@ -30,16 +28,14 @@ use flux_records::PinnedImage;
 use flux_records::supervision::RESTARTS_PERIOD;
 use flux_records::supervision::{
     Assignment, CopyReport,
-    CopyState::{self, Failed, Kept, Ready, Starting, Stopping},
+    CopyState::{self, Failed, Ready, Starting, Stopping},
     ENTRIES_MAX, Orders, Profile, SupervisorState, TaskReport, TaskState,
 };
 
-use self::hangs::Hangs;
 pub use self::hangs::Health;
+use self::hangs::{Hangs, Sparing};
 use self::job::Job;
 pub use self::job::RELOAD_HOLD;
-pub use self::kept::KEPT_MAX;
-use self::kept::Keeping;
 use self::releases::{Load, Release};
 
 /// The first and the longest pause before a wanted copy is started again. It doubles with each failure, and starts anew
@@ -83,7 +79,7 @@ pub struct Plan {
     output: String,
     has_started: bool,
     was_ready: bool,
-    /// Whether the next reload goes ahead although balancers are lost.
+    /// Whether the next reload goes ahead although no balancer is connected.
     ignores_lost: bool,
     /// The copy or work whose failure ends the supervisor.
     exit: Option<u64>,
@@ -100,13 +96,11 @@ struct PlannedCopy {
     healthy_since: Option<Instant>,
     /// Whether its release has never been the wanted one. Such a copy is nothing to fall back on.
     is_on_trial: bool,
-    /// Whether a rollback of the registry has lost the deploy that was trying it.
-    has_lost_trial: bool,
     /// Whether no copy of another release may start before it has ended.
     is_exclusive: bool,
     /// Whether it was ready when it was told to stop, and so may still be draining.
     can_resume: bool,
-    keeping: Keeping,
+    sparing: Sparing,
     /// `None` for a worker, and until the copy is healthy.
     health: Option<Health>,
     /// Whether it is stopping after an attempt to replace a hung copy.
@@ -161,10 +155,6 @@ impl Plan {
             _ => assignment.candidate.clone().filter(|_| !self.profile().fixed),
         };
         if old.deploy_id != assignment.deploy_id {
-            if old.deploy_id != 0 && assignment.revision < old.revision {
-                let tried = self.copies.iter_mut().filter(|copy| copy.is_on_trial && copy.is_live());
-                tried.for_each(|copy| copy.has_lost_trial = true);
-            }
             self.abandon_task();
             (self.prepared, self.rejected) = (None, None);
             (self.notes, self.output) = Default::default();
@@ -252,7 +242,7 @@ impl Plan {
         let (release, slot, healthy_since) = match self.copies.iter_mut().find(|copy| copy.id == id) {
             Some(copy) => {
                 copy.can_resume = false;
-                copy.keeping = Keeping::Over;
+                copy.sparing = Sparing::Over;
                 if std::mem::replace(&mut copy.state, Stopping) == Stopping {
                     return;
                 }
@@ -323,11 +313,7 @@ impl Plan {
     /// Returns what the registry must know.
     pub fn report(&self) -> SupervisorState {
         let entry = |release, state, detail: &str| self.releases[&release].report(state, detail);
-        let describe = |copy: &PlannedCopy| match copy.kept_for() {
-            // Without a generation, the kept copies of one version are counted together.
-            Some(balancers) => CopyReport::new(&self.releases[&copy.release].version, Kept).detail(balancers),
-            None => entry(copy.release, copy.state, &copy.detail),
-        };
+        let describe = |copy: &PlannedCopy| entry(copy.release, copy.state, &copy.detail);
         let mut copies: Vec<_> = self.copies.iter().filter(|copy| !copy.is_spared()).map(describe).collect();
         let loading = if self.profile().image { "pulling the image" } else { "" };
         let named = self.wanted.into_iter().chain(self.candidate.filter(|_| self.candidate != self.wanted));
@@ -352,10 +338,10 @@ impl Plan {
             copies,
             has_started: self.has_started,
             task,
-            wants_pause: self.job.as_ref().is_some_and(|job| job.wants_pause),
+            is_between_copies: self.job.as_ref().is_some_and(Job::is_between_copies),
             notes: self.notes.iter().cloned().chain(further_cuts).collect(),
             output: self.output.clone(),
-            can_keep: true,
+            is_outdated: false,
             can_renew: true,
             image: image(self.wanted),
             next_image: image(self.candidate.or(self.prepared)),
@@ -406,12 +392,6 @@ impl Plan {
     pub fn old_copy(&self) -> Option<u64> {
         let old = self.copies.iter().filter(|copy| copy.is_healthy() && !copy.is_on_trial);
         old.min_by_key(|copy| (Some(copy.release) != self.wanted, copy.is_failing())).map(|copy| copy.id)
-    }
-
-    /// Returns whether the copy `id` has only been tried, and no reload waits for its end.
-    pub fn is_rolled_back(&self, id: u64) -> bool {
-        !self.is_reloading()
-            && self.copies.iter().any(|copy| copy.id == id && copy.is_on_trial && !copy.is_live())
     }
 
     /// Returns whether a release is still needed. Otherwise it can be forgotten, and its work cancelled.

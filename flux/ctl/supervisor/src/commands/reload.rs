@@ -25,7 +25,7 @@ pub struct Reload {
     /// Replace `registryctl` itself with the file that it was started from, as after an upgrade. The program keeps running.
     #[arg(long, conflicts_with = "arguments")]
     supervisor: bool,
-    /// Go ahead although no balancer is connected, or although the old copies cannot keep running for a lost balancer.
+    /// Go ahead although no balancer is connected.
     #[arg(long, conflicts_with = "supervisor")]
     ignore_lost_balancers: bool,
     /// New arguments for `registryctl run`, beginning with the service's name. Later copies then also get the

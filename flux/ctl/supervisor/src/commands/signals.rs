@@ -61,6 +61,7 @@ impl Signals {
         while let Some(signal) = self.next().await {
             match signal {
                 SIGINT => {
+                    family.is_interrupted.set(true);
                     if first_interrupt.get_or_insert_with(Instant::now).elapsed() >= ECHO_TIME {
                         family.hurry.cancel();
                     }

@@ -1,5 +1,6 @@
 //! What a copy or a piece of work shares with the supervisor's loop, and the events that it sends there.
 
+use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 
 use flux_plan::{Failure, Health};
@@ -26,8 +27,8 @@ pub(crate) enum Event {
     Overdue(String),
     /// It has the status that keeps the copy out of rotation, if any.
     Ready(Option<flux_client::Status>),
-    /// A drained copy waits for lost balancers.
-    Kept(String),
+    /// A copy is about to stop. Its slot may have a new relay, which must be saved.
+    Drained,
     /// A hung copy has drained, and is left running in case it is only busy.
     Spared,
     /// A sentence for the result of the deploy.
@@ -47,10 +48,11 @@ pub(crate) enum Event {
     Ended(u8),
 }
 
-/// A healthy copy. A worker has port 0 and neither a check nor a record.
+/// A healthy copy. A worker has no address, check or record.
 pub(crate) struct Identity {
     pub name: String,
-    pub port: u16,
+    /// Where it listens.
+    pub address: Option<SocketAddr>,
     pub check: Option<Rc<Check>>,
     pub record: Option<Record>,
     pub running: Weak<dyn Program>,

@@ -1,7 +1,6 @@
 //! The life of one copy, from its start to its deregistration.
 
 mod instance;
-mod kept;
 mod server;
 mod spared;
 
@@ -46,7 +45,7 @@ pub(crate) enum Order {
     Stop(Drain),
     /// Serve again, unless the drain is over.
     Resume,
-    /// Do not keep the copy running for a lost balancer, or in case it is only busy.
+    /// Do not keep the copy running until the registry confirms its drain, or in case it is only busy.
     Release,
 }
 
@@ -162,7 +161,7 @@ impl<'a, 's> CopyTask<'a, 's> {
                 End::Exited(status) => return Box::pin(self.clean_up(copy, status)).await,
                 End::Failed(error) => (
                     Some(self.context.fail(error, running.last_lines().await)),
-                    Drain { force: true, ..Drain::default() },
+                    Drain { force: true, has_successor: self.start.stops_first, ..Drain::default() },
                 ),
                 End::Ordered(Some(Order::Stop(drain))) => (None, drain),
                 End::Ordered(_) => (None, Drain::default()),
@@ -183,10 +182,14 @@ impl<'a, 's> CopyTask<'a, 's> {
                         entry.resume();
                         continue;
                     }
-                    cut = Box::pin(kept::drain(entry, &self.context, drain, &released)) => Ok(cut),
+                    cut = Box::pin(entry.drain(drain, &released)) => Ok(cut),
                 };
+                if drained.is_ok() {
+                    self.context.send(Event::Drained);
+                }
                 match drained {
                     Ok(None) => {}
+                    Ok(Some(Cut::ByBalancers(count))) => self.context.send(Event::CutByBalancers(count)),
                     Ok(Some(Cut::Unknown(note))) => self.context.send(Event::Cut(note)),
                     Ok(Some(Cut::Overdue(note))) => {
                         self.context.send(Event::Cut(note));
@@ -209,7 +212,7 @@ impl<'a, 's> CopyTask<'a, 's> {
             self.await_worker(name, &**running).await;
         }
         let (name, running) = (name.to_owned(), Rc::downgrade(running));
-        let identity = Identity { name, port: 0, check: None, record: None, running };
+        let identity = Identity { name, address: None, check: None, record: None, running };
         self.context.send(Event::Healthy(Rc::new(identity)));
         self.context.send(Event::Ready(None));
         std::future::pending().await

@@ -7,12 +7,14 @@ use std::rc::Rc;
 use flux_client::Instance;
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
+use tokio::sync::watch;
 
 use crate::copy::health::{self, Prober};
 use crate::copy::machine::{Machine, Program, Purpose, Reservation, Startable};
 use crate::copy::running::Running;
 use crate::process::child::Stopped;
 use crate::process::family::Family;
+use crate::process::relay::{self, RelayRoute};
 use crate::process::{firewall, listener};
 use crate::system::address;
 
@@ -45,6 +47,10 @@ impl Machine for LocalMachine {
 
     fn is_taken<'a>(&'a self, instance: &'a Instance) -> LocalBoxFuture<'a, bool> {
         Box::pin(address::is_taken(&instance.host, instance.port))
+    }
+
+    fn relay(&self, port: u16, route: watch::Receiver<RelayRoute>) -> io::Result<Reservation> {
+        Ok(Box::new(relay::listen(port, route)?))
     }
 
     fn prober(&self, host: &str) -> Box<dyn Prober> {

@@ -8,9 +8,11 @@ use std::rc::Rc;
 use flux_client::Instance;
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
+use tokio::sync::watch;
 
 use crate::copy::health::Prober;
 use crate::process::child::Stopped;
+use crate::process::relay::RelayRoute;
 use crate::release::Release;
 
 /// The host of a supervisor.
@@ -32,6 +34,9 @@ pub trait Machine {
 
     /// Returns whether another process keeps listening at the address of `instance`.
     fn is_taken<'a>(&'a self, instance: &'a Instance) -> LocalBoxFuture<'a, bool>;
+
+    /// Listens on `port` until the result is dropped, and passes connections on by the latest `route`.
+    fn relay(&self, port: u16, route: watch::Receiver<RelayRoute>) -> io::Result<Reservation>;
 
     /// Returns what sends health checks and requests to a copy at `host`.
     fn prober(&self, host: &str) -> Box<dyn Prober>;

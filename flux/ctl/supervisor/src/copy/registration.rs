@@ -10,13 +10,14 @@ use flux_client::internal::{own_status, within};
 use flux_client::{Code, Error, Instance, Registration, RegistrationState, Status};
 use flux_records::CHECKING_KEY;
 use flux_records::slot::SLOT_KEY;
+use flux_records::wait::REPLACED_KEY;
 use flux_session::output::caveats;
 use flux_session::{CliError, Session};
 use proto::registry::v1 as wire;
 use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-pub(crate) use self::retirement::{Cut, Drain, Drained, PassedOver};
+pub(crate) use self::retirement::{Cut, Drain};
 use crate::release::calls::internal_marks;
 use crate::settings::launch::Launch;
 use crate::state::slot::Slot;
@@ -39,8 +40,8 @@ pub(crate) struct CopyRegistration<'a, 's> {
     session: &'a Session<'s>,
     launch: Rc<Launch>,
     slot: Rc<Slot>,
-    /// The first revision at which a balancer can have learned its address. It is 0 if an earlier process had that address.
-    known_since: u64,
+    /// Whether the last copy of its slot had the same port.
+    has_former_port: bool,
     /// The status and the weight that it has last taken over from an operator's order.
     inherited: (Status, u32),
     relation: Relation,
@@ -70,7 +71,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         slot: Rc<Slot>,
     ) -> CopyRegistration<'a, 's> {
         let inherited = (instance.status, instance.weight);
-        let known_since = if slot.had_port(instance.port) { 0 } else { u64::MAX };
+        let has_former_port = slot.had_port(instance.port);
         CopyRegistration {
             instance,
             record: Record::default(),
@@ -78,7 +79,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             session,
             launch,
             slot,
-            known_since,
+            has_former_port,
             inherited,
             relation: Relation::None,
             is_hung: false,
@@ -88,7 +89,6 @@ impl<'a, 's> CopyRegistration<'a, 's> {
 
     /// Continues the registration that the instance's `reg_rev` names. It writes nothing.
     pub fn adopt(&mut self) {
-        self.known_since = 0;
         let record = self.slot.with_saved_order(&self.instance);
         self.instance.metadata.remove(SLOT_KEY);
         self.own(self.session.client.resume_registration(record));
@@ -111,15 +111,8 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     }
 
     fn own(&mut self, registration: Registration) {
-        self.known_since = self.known_since.min(registration.reg_rev());
         self.relation = Relation::Own(registration);
         self.slot.note_registered();
-    }
-
-    /// Returns whether a balancer that has been absent since `revision` may know the copy.
-    pub fn was_known_at(&self, revision: u64) -> bool {
-        // A registry that has lost writes uses their revisions again.
-        self.known_since.min(self.reg_rev().unwrap_or(u64::MAX)) <= revision
     }
 
     pub fn log(&self, text: &str) {
@@ -155,7 +148,9 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             self.own(registration);
             self.slot.forget_saved_order();
             self.note_inherited(own_status(&record), record.weight);
-            self.log("healthy and registered");
+            if !record.metadata.contains_key(REPLACED_KEY) {
+                self.log("healthy and registered");
+            }
         }
         Ok(())
     }
@@ -163,7 +158,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     /// Like [`CopyRegistration::register`], but the successor of a registered copy also outlasts access errors, as that copy
     /// would have. It has the same port, so it may already be serving under the old record.
     pub async fn register_as_successor(&mut self) -> Result<(), CliError> {
-        if self.known_since == 0 && self.slot.was_registered() && matches!(self.relation, Relation::None) {
+        if self.has_former_port && self.slot.was_registered() && matches!(self.relation, Relation::None) {
             self.relation = Relation::Predecessor;
         }
         loop {
@@ -179,9 +174,9 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         }
     }
 
-    /// Registers a copy whose checks have not ended. While a deploy pauses the service, the balancers send it internal calls.
+    /// Registers a copy whose checks have not ended. The balancers send it only the internal calls that would wait.
     pub async fn register_for_checks(&mut self) -> Result<(), CliError> {
-        self.log("a check is waiting; letting internal calls pass the pause, in case the page calls its own service");
+        self.log("a check is waiting; accepting internal calls, in case the page calls its own service");
         self.instance.metadata.insert(CHECKING_KEY.to_owned(), "true".to_owned());
         self.register().await
     }
@@ -218,6 +213,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     /// Ends a retirement. The new registration replaces the record, and fences off the calls about the old one.
     pub fn resume(&mut self) {
         self.log("serving again");
+        self.instance.metadata.remove(REPLACED_KEY);
         self.begin_registration();
     }
 

@@ -67,14 +67,17 @@ impl Handle {
 }
 
 impl<'a, 's> Supervisor<'a, 's> {
-    pub(super) fn stop_order(&self, id: u64, force: bool) -> Order {
+    /// `makes_room` is set if the copy's successor cannot start before it has stopped.
+    fn stop_order(&self, makes_room: bool) -> Order {
         let orders = self.assignment.as_ref().and_then(|it| it.orders.as_ref());
-        let holds_requests = orders.is_some_and(|it| it.is_paused);
-        // A deploy cannot continue without the registry, so making room meanwhile would only fail requests.
-        let is_in_deploy = self.assignment.as_ref().is_some_and(|it| it.deploy_id > 0);
-        // The plan keeps no rolled-back copy for a lost balancer, but the others may still have requests there.
-        let awaits_registry = if force { is_in_deploy } else { self.plan.is_rolled_back(id) };
-        Order::Stop(Drain { force, holds_requests, awaits_registry, blocks_slot: force, ..Drain::default() })
+        Order::Stop(Drain {
+            force: makes_room,
+            has_successor: makes_room,
+            stops_all: orders.is_some_and(|orders| orders.stops_old),
+            awaits_registry: true,
+            dismissal: None,
+            blocks_slot: makes_room,
+        })
     }
 
     fn dismiss(&mut self, id: u64, why: Dismissal) {
@@ -88,10 +91,11 @@ impl<'a, 's> Supervisor<'a, 's> {
                 format!("warning: stopping {name}, because this substitute does not respond either")
             }
         });
-        // The slot keeps a copy or gets one, so the drain waits neither for `minReady` nor for a lost balancer.
+        // The slot keeps a copy or gets one, so the drain does not wait for `minReady`.
         copy.order(Order::Stop(Drain {
             force: true,
-            holds_requests: false,
+            has_successor: !self.plan.can_overlap(),
+            stops_all: false,
             awaits_registry: true,
             dismissal: Some(why),
             blocks_slot: !self.plan.can_overlap(),
@@ -117,7 +121,7 @@ impl<'a, 's> Supervisor<'a, 's> {
                     let (task, orders) = self.add_copy(start);
                     self.tasks.push(Box::pin(task.run(orders)));
                 }
-                Action::Stop { id, force } => self.copies[&id].order(self.stop_order(id, force)),
+                Action::Stop { id, force } => self.copies[&id].order(self.stop_order(force)),
                 Action::Dismiss { id, why } => self.dismiss(id, why),
                 Action::Resume(id) => self.copies[&id].order(Order::Resume),
                 Action::Release(id) => self.copies[&id].order(Order::Release),
@@ -293,7 +297,7 @@ impl<'a, 's> Supervisor<'a, 's> {
             }
             (Event::CutByBalancers(count), _) => self.note_cut_of_reload(&describe_cut(count)),
             (Event::Spared, _) => self.plan.spared(id),
-            (Event::Kept(kept), _) => self.plan.kept(id, kept),
+            (Event::Drained, _) => {}
             (Event::Healthy(identity), Some(copy)) => {
                 copy.identity = Some(identity);
                 self.plan.healthy(id, Instant::now());

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use flux_records::supervision::CopyState;
 use flux_runtime::systemd;
 
 use super::Supervisor;
@@ -146,9 +145,6 @@ impl Supervisor<'_, '_> {
                 let release = self.plan.wanted().and_then(|id| self.releases.get(&id)?.release.as_ref());
                 let directory = release.and_then(|it| std::fs::canonicalize(it.launch.directory()?).ok());
                 let place = directory.map(|it| format!(", started in {}", it.display())).unwrap_or_default();
-                let kept =
-                    self.plan.report().bounded().copies.into_iter().filter(|it| it.state == CopyState::Kept);
-                let kept: String = kept.map(|it| format!("; it keeps {}", it.describe_kept())).collect();
                 let resting = self
                     .wanted_copies()
                     .filter_map(|copy| Some((&copy.identity.as_ref()?.name, copy.resting?.as_str())));
@@ -158,10 +154,7 @@ impl Supervisor<'_, '_> {
                     })
                     .collect();
                 let state = if resting.is_empty() { "serving" } else { "running" };
-                Ok(format!(
-                    "{names} {} {state}{place}{resting}{kept}{cuts}",
-                    if is_one { "is" } else { "are" }
-                ))
+                Ok(format!("{names} {} {state}{place}{resting}{cuts}", if is_one { "is" } else { "are" }))
             }
         };
         self.reload = Some(Reload::Ended(reply, outcome));

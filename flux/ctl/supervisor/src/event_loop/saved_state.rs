@@ -35,9 +35,7 @@ pub(super) async fn prepared(handover: &mut Option<Handover<'_>>) -> Result<Prep
 }
 
 fn busy() -> Refusal {
-    Refusal::Busy(
-        " with a deploy, a reload or a copy that is not ready or is kept for a lost balancer".to_owned(),
-    )
+    Refusal::Busy(" with a deploy, a reload or a copy that is not ready".to_owned())
 }
 
 impl Supervisor<'_, '_> {

@@ -49,6 +49,8 @@ pub(crate) struct Family {
     pub capture: Capture,
     /// Cancelled when the user no longer wants to wait for the copies' work.
     pub hurry: CancellationToken,
+    /// Whether the process has got SIGINT, with which the installed unit announces a restart.
+    pub is_interrupted: std::cell::Cell<bool>,
 }
 
 /// Lists a helper until it is dropped.

@@ -12,6 +12,7 @@ use flux_plan::HangPolicy;
 use flux_probe::{Kind, key};
 use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
 use flux_records::standby::{self, STANDBY_KEY};
+use flux_records::wait::{WAIT_TIME_KEY, WAIT_TIME_MAX};
 use flux_session::CliError;
 use flux_session::flags::calls;
 use flux_session::flags::instance::InstanceFlags;
@@ -171,6 +172,10 @@ pub struct Run {
     /// [default: 30s, or the longest response timeout of the service and its routes, up to 10m].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     deadline: Option<Duration>,
+    /// How long requests wait for the next copy if a replacement leaves the service without one, at most 1h. After a crash,
+    /// they wait for 15s of that [default: 2m].
+    #[arg(long, value_name = "DURATION", value_parser = wait_time)]
+    wait_time: Option<Duration>,
     /// The shortest duration of a drain, for proxies and clients that do not confirm drains. At least 500ms.
     #[arg(long, value_name = "DURATION", default_value = "500ms", value_parser = drain_time)]
     pub(crate) drain: Duration,
@@ -223,6 +228,8 @@ impl Run {
             instance.metadata.entry(key::KIND.to_owned()).or_insert_with(|| Kind::Tcp.name().to_owned());
         }
         instance.metadata.extend(self.deadline().label().map(|label| (DEADLINE_KEY.to_owned(), label)));
+        let wait_time = self.wait_time.map(|time| humantime::format_duration(time).to_string());
+        instance.metadata.extend(wait_time.map(|label| (WAIT_TIME_KEY.to_owned(), label)));
         instance.metadata.extend(self.standby.map(|time| (STANDBY_KEY.to_owned(), standby::label(time))));
         Ok(instance)
     }
@@ -311,9 +318,10 @@ impl Run {
                     && (self.instance.describes_record()
                         || self.any_listener
                         || self.drain != DRAIN_MIN
+                        || self.wait_time.is_some()
                         || self.start_timeout.is_some()),
                 "a worker is neither checked nor registered, so the --health flags, --ttl, --weight, --zone, --tag, --meta, \
-                 --status, --why, --drain, --start-timeout and --any-listener have no effect with --port none",
+                 --status, --why, --drain, --wait-time, --start-timeout and --any-listener have no effect with --port none",
             ),
         ];
         cases.into_iter().filter_map(|(applies, text)| applies.then_some(text)).collect()
@@ -414,6 +422,10 @@ pub(crate) enum Pull {
 enum ReplaceHung {
     After(Duration),
     Off,
+}
+
+fn wait_time(text: &str) -> Result<Duration, String> {
+    Some(duration(text)?).filter(|time| *time <= WAIT_TIME_MAX).ok_or_else(|| "the limit is 1h".to_owned())
 }
 
 fn replace_hung(text: &str) -> Result<ReplaceHung, &'static str> {

@@ -1,15 +1,33 @@
-//! What a copy passes on to the one that replaces it: its port, and the label under which the registry keeps an operator's
-//! orders.
+//! What a copy passes on to the one that replaces it: its port, the old ports that lead to it, and the label under which the
+//! registry keeps an operator's orders.
 
 use std::cell::RefCell;
+use std::net::IpAddr;
 use std::rc::Rc;
+use std::time::{Duration, SystemTime};
 
+use failpoints::Bug;
 use flux_client::{Instance, Status};
 use flux_records::drain::{MAINTENANCE_KEY, MaintenanceOwner};
 use flux_records::slot::{CLAIM_KEY, SlotLabel};
 use serde::{Deserialize, Serialize};
 
 use super::migrate::SavedOrder;
+
+/// How long an old port is relayed. The registry forgets a lost balancer after the same time.
+const RELAY_TIME: Duration = Duration::from_hours(24);
+
+/// The limits on the relays of one slot, and on the balancers that one relay accepts.
+const RELAYS_MAX: usize = 16;
+const BALANCERS_MAX: usize = 32;
+
+/// The port of a stopped copy, to which some balancers may still send requests.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OldPort {
+    pub port: u16,
+    pub balancers: Vec<IpAddr>,
+    until: SystemTime,
+}
 
 /// The part of a slot that outlasts the supervisor.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -24,6 +42,9 @@ pub(crate) struct Saved {
     /// The numbers of the [`SlotLabel`]. Each is `None` if the next supervisor must draw a new one.
     supervisor: Option<u32>,
     run: Option<u32>,
+    /// The oldest is first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    relays: Vec<OldPort>,
     #[serde(flatten)]
     order: SavedOrder,
 }
@@ -40,7 +61,11 @@ impl Slot {
         let supervisor = saved.first().and_then(|first| first.supervisor).or_else(draw);
         let run = saved.first().and_then(|first| first.run).or_else(draw);
         let slot = |number: u32| {
-            let saved = Saved { supervisor, run, ..saved.get(number as usize).cloned().unwrap_or_default() };
+            let mut saved =
+                Saved { supervisor, run, ..saved.get(number as usize).cloned().unwrap_or_default() };
+            if failpoints::is(Bug::RelaysNotSaved) {
+                saved.relays.clear();
+            }
             Rc::new(Slot { number, saved: RefCell::new(saved) })
         };
         (0..count).map(slot).collect()
@@ -65,6 +90,25 @@ impl Slot {
         let mut saved = self.saved.borrow_mut();
         version.clone_into(&mut saved.version);
         saved.port = Some(port);
+    }
+
+    /// Makes `port` lead to the slot's current copy for `balancers`, from when its own copy has ended.
+    pub fn add_relay(&self, port: u16, balancers: &[IpAddr]) {
+        let relays = &mut self.saved.borrow_mut().relays;
+        relays.retain(|other| other.port != port);
+        if relays.len() >= RELAYS_MAX {
+            // A balancer that has long been absent knows one of the first ports, and any other one of the last.
+            relays.remove(RELAYS_MAX / 2);
+        }
+        let balancers = balancers.iter().take(BALANCERS_MAX).copied().collect();
+        relays.push(OldPort { port, balancers, until: SystemTime::now() + RELAY_TIME });
+    }
+
+    /// Returns the relays whose time has not passed, and forgets the others.
+    pub fn relays(&self) -> Vec<OldPort> {
+        let relays = &mut self.saved.borrow_mut().relays;
+        relays.retain(|relay| SystemTime::now() < relay.until);
+        relays.clone()
     }
 
     pub fn note_registered(&self) {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 /// The key of the [`ClusterRow`].
 pub const CLUSTER: &str = "cluster";
 /// The prefix of a [`HostRow`], which the host's name follows.
-pub const HOST: &str = "host/";
+pub const HOST: &str = flux_records::HOST_PREFIX;
 /// The prefix of an [`InvitationRow`], which the invitation's id follows.
 pub const INVITATION: &str = "invitation/";
 /// The prefix of an invitation's encrypted settings, which are stored as they are.

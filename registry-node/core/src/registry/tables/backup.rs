@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use flux_records::{PauseOwner, PlacementRow};
+use flux_records::PlacementRow;
 use futures_util::future::join_all;
 use proto::backup::REMOVED_ROUTE;
 use registry_catalog::{
@@ -47,7 +47,7 @@ fn saved(table: Table, key: &str, value: &Arc<[u8]>) -> Option<Arc<[u8]>> {
 
         // A restored host is in service.
         Table::Pauses if flux_records::drain::HostDrain::host_of(key).is_some() => None,
-        Table::Pauses if PauseOwner::of(value) == PauseOwner::Deploy => None,
+        Table::Pauses if registry_catalog::is_leftover_hold(value) => None,
         Table::Pauses => Some(value.clone()),
 
         // The others last only while their supervisors report, which adds them again.

@@ -7,14 +7,11 @@ use flux_records::supervision::{CopyState, JOB_TIME_MAX, TaskKind};
 use registry_catalog::deploys::{DeployOutcome, StartStep};
 
 use super::view::{BARRIER_MAX, Decision, DeployView, Next, name_hosts, with_detail};
-use crate::{
-    barriers::Readiness,
-    engine::{
-        record::{Deploy, DeployKind, Ending, HostState, HostStatus, LIST_MAX},
-        sides::Side,
-        supervisors::{Supervisor, restarted},
-        transitions::ServiceDeploys,
-    },
+use crate::engine::{
+    record::{Deploy, DeployKind, Ending, HostState, HostStatus, LIST_MAX},
+    sides::Side,
+    supervisors::{Supervisor, restarted},
+    transitions::ServiceDeploys,
 };
 
 /// Returns the next transition, or what the deploy waits for. `waited` is the time since the hosts' last order.
@@ -22,12 +19,6 @@ pub(super) fn next(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>
     let (fleet, orders, timeout) = (view.fleet, &rows.versions.orders, deploy.plan.start_timeout());
     let (winner, loser) = deploy.winner_and_loser().expect("the deploy is decided");
     if rows.versions.has_candidate {
-        if orders.paused
-            && waited < BARRIER_MAX
-            && let Some(what) = fleet.awaited_pause(view.instant)
-        {
-            return Next::WaitFor(what);
-        }
         return Next::Apply(Decision::StopCopies);
     }
     if let Some(host) = fleet.unheard_since(Duration::ZERO).filter(|_| !failpoints::is(Bug::DeployEndsEarly))
@@ -47,32 +38,15 @@ pub(super) fn next(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>
     if winner == Side::Old && has_stopped_old(rows, deploy) {
         let from = deploy.name(Side::Old);
         let has = |supervisor: &Supervisor, state| supervisor.copy_of(deploy, Side::Old, state).is_some();
-        let mut serving = view.present().filter(|host| host.old.contains(&Readiness::Ready));
-        if orders.paused
-            && orders.deploy_owns_pause()
-            && !fleet.needs_pause()
-            && serving.any(|host| host.supervisor.is_some_and(|it| has(it, CopyState::Ready)))
-        {
-            return Next::Apply(Decision::order("resume", rows, |it| it.paused = false));
-        }
-        // While no other host serves, releasing the requests without a vanished host would only fail them.
-        let awaited = view.hosts.values().filter_map(|host| {
-            host.supervisor.filter(|it| !host.is_absent() || orders.paused && fleet.may_supply(it))
-        });
-        let starting = awaited.filter(|it| {
-            let lacks_copy = match has(it, CopyState::Ready) {
-                // If the requests are still held, the ready copy does not serve them, as when it is drained.
-                true => orders.paused && has(it, CopyState::Starting),
-                false => has(it, CopyState::Starting) || !has(it, CopyState::Failed),
-            };
-            lacks_copy && !it.awaits_first_start()
+        let starting = view.supervisors().filter(|it| {
+            let is_trying = has(it, CopyState::Starting) || !has(it, CopyState::Failed);
+            !has(it, CopyState::Ready) && is_trying && !it.awaits_first_start()
         });
         if let Some(hosts) = name_hosts(starting.map(|it| &*it.report.host)).filter(|_| waited < timeout) {
             return Next::WaitFor(format!("{from} to start again on {hosts}"));
         }
     }
-    // Held requests must not wait for a lease.
-    if let Some(id) = left_behind(deploy, view).filter(|_| may_wait && !orders.paused) {
+    if let Some(id) = left_behind(deploy, view).filter(|_| may_wait) {
         return Next::WaitFor(format!("the lease of {id}, which has stopped, to expire"));
     }
     Next::Apply(Decision::End)
@@ -81,7 +55,7 @@ pub(super) fn next(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>
 /// Returns whether a host may have stopped its old copies before the verdict.
 fn has_stopped_old(rows: &ServiceDeploys, deploy: &Deploy) -> bool {
     let orders = &rows.versions.orders;
-    orders.deploy_owns_pause()
+    orders.step == StartStep::Stop
         || deploy.plan.stop_first && !deploy.stops_all_first() && orders.step > StartStep::None
 }
 

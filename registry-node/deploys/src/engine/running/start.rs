@@ -134,17 +134,7 @@ fn prepare(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, began:
         StartStep::None | StartStep::Load | StartStep::BeforeDeploy => {
             return assign("prepare", StartStep::Prepare, TaskKind::Prepare, None);
         }
-        StartStep::Prepare => {
-            return Next::Apply(Decision::order("pause", rows, |it| {
-                (it.step, it.paused) = (StartStep::Pause, !deploy.workers)
-            }));
-        }
-        StartStep::Pause => {
-            if orders.paused
-                && let Some(what) = fleet.awaited_pause(view.instant)
-            {
-                return Next::WaitFor(what);
-            }
+        StartStep::Prepare | StartStep::Pause => {
             return Next::Apply(Decision::order("stop_old", rows, |it| {
                 (it.step, it.stops_old) = (StartStep::Stop, true)
             }));

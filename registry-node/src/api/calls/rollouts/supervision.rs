@@ -28,10 +28,10 @@ pub(super) fn report(request: pb::FollowRequest) -> Result<SupervisorReport, Inv
         copies,
         has_started,
         task,
-        wants_pause,
+        is_between_copies: wants_pause,
         notes,
         output,
-        can_keep,
+        is_outdated: can_keep,
         can_renew,
         image,
         next_image,
@@ -55,12 +55,12 @@ pub(super) fn report(request: pb::FollowRequest) -> Result<SupervisorReport, Inv
 
 fn copy(from: pb::FollowerCopy) -> Result<CopyReport, Invalid> {
     use pb::follower_copy::State;
-    let state = match from.state() {
+    // A state that this release lacks is one on the way to a stop.
+    let state = match State::try_from(from.state).unwrap_or(State::Stopping) {
         State::Starting => CopyState::Starting,
         State::Ready => CopyState::Ready,
         State::Failed => CopyState::Failed,
         State::Stopping => CopyState::Stopping,
-        State::Kept => CopyState::Kept,
         _ => return Err(Invalid::new("copies", "has an entry without a state")),
     };
     check_label("version", &from.version)?;
@@ -111,15 +111,14 @@ pub(super) fn response(from: Assignment) -> pb::FollowResponse {
 fn orders(from: Orders) -> pb::FollowerOrders {
     let mut to = pb::FollowerOrders::default();
     (to.task, to.standby) = (from.task.map(task), from.standby.unwrap_or_default());
-    (to.delays_start, to.stops_old, to.may_stop) = (from.delays_start, from.stops_old, from.may_stop);
+    (to.delays_start, to.stops_old) = (from.delays_start, from.stops_old);
     (to.is_rollback, to.allow_status_change) = (from.is_rollback, from.allow_status_change);
     to.reverts = from.reverts;
-    to.keeps_copies = from.keeps_copies;
     (to.lost_balancers, to.all_balancers_lost) =
         from.lost.map(|it| (it.names, it.are_all)).unwrap_or_default();
     (to.checks, to.no_checks) = from.checks.into_fields();
     to.recorded = Some(from.recorded).filter(|it| *it != ReleaseId::default()).map(release);
-    (to.next, to.renews, to.is_paused) = (from.next.map(release), from.renews, from.is_paused);
+    (to.next, to.renews) = (from.next.map(release), from.renews);
     (to.checks_first, to.aborted_task) = (from.checks_first, from.aborted_task);
     to.working = from.working;
     to.stalled = from.stalled;

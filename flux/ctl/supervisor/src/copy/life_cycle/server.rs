@@ -26,8 +26,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a copy may take to become healthy before progress is shown.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 
-const PAUSE_HINT: &str =
-    "if the page calls its own public address, which is paused, give --check another path";
+const WAIT_HINT: &str =
+    "if the page calls its own public address, whose requests wait for this copy, give --check another path";
 
 /// The pause before a ready barrier that failed is tried again.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
@@ -101,9 +101,9 @@ impl<'a, 's> Server<'a, 's> {
             context.send(Event::Waiting(String::new()));
         }
         let is_ready = std::mem::take(&mut self.is_adopted) && Box::pin(self.recall()).await;
-        let (name, port) = (self.entry.instance.id.clone(), self.entry.instance.port);
+        let (name, address) = (self.entry.instance.id.clone(), Some(listen_address(&self.entry.instance)));
         let (check, record) = (Some(self.check.clone()), Some(self.entry.record.clone()));
-        let identity = Identity { name, port, check, record, running: Rc::downgrade(running) };
+        let identity = Identity { name, address, check, record, running: Rc::downgrade(running) };
         context.send(Event::Healthy(Rc::new(identity)));
         let check = self.check.clone();
         let keep_ready = async {
@@ -191,15 +191,15 @@ impl<'a, 's> Server<'a, 's> {
             entry.register_for_checks().await?;
             std::future::pending::<Result<Infallible, CliError>>().await
         };
-        let stall = (comparison.is_paused && has_calls).then_some(&stalled);
+        let stall = (task.start.stops_first && has_calls).then_some(&stalled);
         let result = tokio::select! {
             biased;
             result = Box::pin(checks::compare(&context.session.client, &check, &task.old, comparison, stall)) => result,
             Err(error) = Box::pin(pass_calls) => return Err(error),
         };
         let notes = result.map_err(|why| {
-            let is_late = comparison.is_paused && began.elapsed() >= checks::PAGE_TIMEOUT;
-            CliError::Other(if is_late { format!("{why}; {PAUSE_HINT}") } else { why })
+            let is_late = task.start.stops_first && began.elapsed() >= checks::PAGE_TIMEOUT;
+            CliError::Other(if is_late { format!("{why}; {WAIT_HINT}") } else { why })
         })?;
         self.entry.end_checks();
         for note in notes {

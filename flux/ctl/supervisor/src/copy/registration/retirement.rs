@@ -2,15 +2,20 @@
 
 use std::time::Duration;
 
-use flux_client::internal::{lengthen, response_timeout, retire};
-use flux_client::{BarrierOutcome, BarrierReport, Code};
+use failpoints::Bug;
+use flux_client::internal::{lengthen, response_timeout, retire, within};
+use flux_client::{BarrierOutcome, BarrierReport, Code, Status, Unconfirmed};
 use flux_plan::Dismissal;
+use flux_records::Cause;
 use flux_records::deadline::DrainDeadline;
 use flux_records::supervision::JOB_TIME_MAX;
+use flux_records::wait::{REPLACED_KEY, Succession};
 use flux_session::output::caveats;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
-use super::{CopyRegistration, Relation};
+use super::{CopyRegistration, QUIET_TIME, Relation};
+use crate::settings::flags::Port;
 
 /// How long a stop waits for a registration call in flight. Abandoning it could leave a record without a process.
 const REGISTRATION_WAIT: Duration = Duration::from_secs(2);
@@ -22,38 +27,22 @@ const SUCCESSOR_WAIT: Duration = Duration::from_secs(10);
 /// reason for its silence, and the balancers' own timeouts end the requests that make no progress.
 const DISMISSED_DRAIN_TIME: Duration = JOB_TIME_MAX;
 
-/// The result of a drain.
-pub(crate) enum Drained {
-    /// The copy has never been registered, and no balancer knows its address.
-    Unregistered,
-    /// The barrier has waited for all participants but these. The number is that of the requests that the balancers have cut.
-    Without(PassedOver, u32),
-    /// A balancer may still have requests for the copy.
-    Partly(Option<Cut>),
-    /// The registry has failed, and the drain must be repeated. See [`Drain::awaits_registry`].
+/// How long a copy keeps serving while the registry cannot confirm its drain, and the pause between two attempts.
+const REGISTRY_WAIT_MAX: Duration = Duration::from_hours(24);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The result of one attempt at a drain.
+enum Attempt {
+    /// The copy may stop.
+    Over(Option<Cut>),
+    /// See [`Drain::awaits_registry`].
     NotYet,
 }
 
-/// The participants for which a drain has not waited.
-#[derive(Default)]
-pub(crate) struct PassedOver {
-    /// The ids of the lost ones.
-    pub lost: Vec<String>,
-    /// The names of the stopped balancers.
-    pub stopped: Vec<String>,
-}
-
-impl PassedOver {
-    fn by(report: &BarrierReport) -> PassedOver {
-        PassedOver {
-            lost: report.lost.iter().map(|lost| lost.id.clone()).collect(),
-            stopped: report.stopped.clone(),
-        }
-    }
-}
-
-/// The requests that a stop will cut, with a sentence about them.
+/// The requests that a stop cuts, with their number or a sentence about them.
 pub(crate) enum Cut {
+    /// The balancers have ended them, in order to confirm the drain.
+    ByBalancers(u32),
     /// They have outlasted the deadline.
     Overdue(String),
     /// The registry cannot say whether there are any.
@@ -65,8 +54,10 @@ pub(crate) enum Cut {
 pub(crate) struct Drain {
     /// Whether it ignores `minReady`.
     pub force: bool,
-    /// Whether the balancers hold the service's new requests until the copy has been replaced.
-    pub holds_requests: bool,
+    /// Whether another copy starts once it has stopped, so that requests may wait for that one.
+    pub has_successor: bool,
+    /// Whether the service's other copies stop at the same time.
+    pub stops_all: bool,
     /// Whether the copy keeps serving for as long as the registry cannot confirm the drain.
     pub awaits_registry: bool,
     /// Set if no one has asked for the stop. The requests then have their whole response timeout, whatever the deadline is.
@@ -85,27 +76,63 @@ impl CopyRegistration<'_, '_> {
         }
     }
 
-    pub async fn drain(
-        &mut self,
-        Drain { force, holds_requests, awaits_registry, dismissal, blocks_slot }: Drain,
-    ) -> Drained {
-        self.is_hung = dismissal == Some(Dismissal::Hung);
+    /// Returns once the copy may stop. After `released` is cancelled, it no longer awaits the registry.
+    pub async fn drain(&mut self, drain: Drain, released: &CancellationToken) -> Option<Cut> {
+        self.is_hung = drain.dismissal == Some(Dismissal::Hung);
+        if drain.has_successor && !failpoints::is(Bug::SuccessorNotAnnounced) {
+            self.announce_successor().await;
+        }
+        let end = Instant::now() + REGISTRY_WAIT_MAX;
+        loop {
+            let may_wait =
+                !released.is_cancelled() && Instant::now() < end && !failpoints::is(Bug::DrainNotAwaited);
+            let awaits_registry = drain.awaits_registry && may_wait;
+            match Box::pin(self.try_drain(Drain { awaits_registry, ..drain })).await {
+                Attempt::Over(cut) => return cut,
+                Attempt::NotYet => sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+
+    /// Registers the copy again, with the mark that makes requests wait after its drain.
+    async fn announce_successor(&mut self) {
+        self.settle().await;
+        if !matches!(self.relation, Relation::None) {
+            self.instance.metadata.insert(REPLACED_KEY.to_owned(), "true".to_owned());
+            self.begin_registration();
+        }
+    }
+
+    /// Returns whether the service has no other instance that is up. Without a response, it is assumed to have one.
+    async fn is_only_instance(&self) -> bool {
+        let client = &self.session.client;
+        let answer = within(client, QUIET_TIME, Box::pin(client.list(Some(&self.instance.service)))).await;
+        let Some(Ok(instances)) = answer else { return false };
+        instances.value.iter().all(|other| other.id == self.instance.id || other.status != Status::Up)
+    }
+
+    async fn try_drain(&mut self, how: Drain) -> Attempt {
+        let Drain { awaits_registry, dismissal, blocks_slot, .. } = how;
         // The copy may be serving, and the drain needs a record of its own.
         if matches!(self.relation, Relation::Predecessor | Relation::Lapsed) {
             let _ = timeout(SUCCESSOR_WAIT, Box::pin(self.register())).await; // a failure is reported below
         }
         self.settle().await;
         let registration = match &self.relation {
-            Relation::None => return Drained::Unregistered,
+            Relation::None => return Attempt::Over(None),
             Relation::Predecessor | Relation::Lapsed => {
                 return self.unconfirmed("the copy cannot register", awaits_registry);
             }
             Relation::Own(registration) => registration,
         };
+        let holds_requests = how.has_successor && (how.stops_all || Box::pin(self.is_only_instance()).await);
+        // No other instance can become ready before the successor does.
+        let force = how.force || holds_requests;
         let (grace, drain) = (self.launch.flags.short_grace(), self.launch.flags.drain);
         self.log("draining");
         let progress = |report: &BarrierReport| self.progress(&report.to_string());
-        let limit = if holds_requests { DrainDeadline::HELD_MAX } else { Duration::MAX };
+        let succession = Succession::of(&self.instance.metadata).filter(|_| holds_requests);
+        let limit = succession.map_or(Duration::MAX, Succession::drain_limit);
         let times = (self.launch.flags.deadline(), limit);
         let client = &self.session.client;
         let (mut result, mut deadline) =
@@ -124,14 +151,18 @@ impl CopyRegistration<'_, '_> {
         }
         result.iter().flat_map(caveats).for_each(|caveat| self.log(&caveat));
         let id = &self.instance.id;
-        let mut drained = match &result {
-            Ok(report) if report.is_confirmed() => Drained::Without(PassedOver::by(report), report.cut),
-            _ => Drained::Partly(None),
-        };
+        if let Ok(report) = &result {
+            self.relay_port_for(report);
+        }
+        let mut attempt = Attempt::Over(None);
         match result {
+            // A silent balancer soon returns, or is lost and no longer waited for.
+            Ok(report) if awaits_registry && report.unconfirmed.iter().any(is_silent) => {
+                return Attempt::NotYet;
+            }
             Ok(report) if report.outcome == BarrierOutcome::TimedOut => {
                 let remedy = match deadline == limit {
-                    true => "--stop-first cannot hold new requests for longer",
+                    true => "new requests cannot wait for longer; see --wait-time",
                     false if holds_requests => "a longer --deadline would also hold new requests for longer",
                     false => "raise --deadline of `run` or `install` to avoid that",
                 };
@@ -140,30 +171,41 @@ impl CopyRegistration<'_, '_> {
                 let open: Vec<_> = report.unconfirmed.iter().map(ToString::to_string).collect();
                 let open = if open.is_empty() { report.to_string() } else { open.join(", ") };
                 let cut = Cut::Overdue(format!("cut the drain of {id} after {deadline} ({remedy}): {open}"));
-                drained = Drained::Partly(Some(cut));
+                attempt = Attempt::Over(Some(cut));
             }
-            Ok(report) => self.log(&format!("drained: {report}")),
+            Ok(report) => {
+                self.log(&format!("drained: {report}"));
+                attempt = Attempt::Over((report.cut > 0).then_some(Cut::ByBalancers(report.cut)));
+            }
             // Another process has the id, so the registry cannot tell when the requests of this one end.
             Err(error) if matches!(error.code(), Code::NotFound | Code::Superseded) => {
                 let wait = humantime::format_duration(grace);
                 self.log(&format!("{error}; waiting {wait} (--grace) for requests in flight"));
                 sleep(grace).await;
             }
-            Err(error) => drained = self.unconfirmed(&error.to_string(), awaits_registry),
+            Err(error) => attempt = self.unconfirmed(&error.to_string(), awaits_registry),
         }
         sleep(drain.saturating_sub(flux_client::DRAIN_MIN)).await;
-        drained
+        attempt
+    }
+
+    /// Records a relay for the balancers that have not seen the drain. The next copy takes a fixed port itself.
+    fn relay_port_for(&self, report: &BarrierReport) {
+        let is_automatic = self.launch.flags.port() == Some(Port::Auto);
+        if is_automatic && !report.unaware.is_empty() && !failpoints::is(Bug::PortNotRelayed) {
+            self.slot.add_relay(self.instance.port, &report.unaware);
+        }
     }
 
     /// Logs why the registry has not confirmed the drain, and returns the result.
-    fn unconfirmed(&self, why: &str, awaits_registry: bool) -> Drained {
+    fn unconfirmed(&self, why: &str, awaits_registry: bool) -> Attempt {
         if awaits_registry {
             self.progress(&format!("keeps running until it has a confirmed drain: {why}"));
-            return Drained::NotYet;
+            return Attempt::NotYet;
         }
         self.log(&format!("warning: stopping without a confirmed drain: {why}"));
         let id = &self.instance.id;
-        Drained::Partly(Some(Cut::Unknown(format!(
+        Attempt::Over(Some(Cut::Unknown(format!(
             "may have cut requests at {id}, because its drain was not confirmed"
         ))))
     }
@@ -190,4 +232,8 @@ impl CopyRegistration<'_, '_> {
             self.log(&format!("warning: cannot deregister, so the lease will expire instead: {error}"));
         }
     }
+}
+
+fn is_silent(participant: &Unconfirmed) -> bool {
+    matches!(participant.cause, Cause::Unreachable | Cause::NoReport)
 }
