@@ -61,6 +61,7 @@ mod tls_backend;
 mod traces;
 mod upstream_tls;
 mod version_telemetry;
+mod waits;
 
 #[cfg(feature = "system-tests")]
 mod bodies;

@@ -89,45 +89,6 @@ async fn pause_waits_for_requests_and_holds_new_ones_across_a_replacement() {
     assert!(site::logged(&lb, "path", "/post").await["held_ms"].as_f64() > Some(0.0));
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn gap_holds_only_the_requests_that_find_no_instance() {
-    let (registry, old, lb) = system("routes: [{ service: web }]").await;
-    let gap = format!("web{}", flux_records::Pause::GAP_SUFFIX);
-    assert_eq!(set(&registry, &gap, paused(120_000)).await, None);
-    assert_eq!(site::get(&lb, "/", &[]).await.status, 200);
-
-    for (returns, status) in [(true, 200), (false, 503)] {
-        registry.deregister("b0");
-        lb.wait_for_rotation(&[]).await;
-        let held = tokio::spawn(client::get(lb.http, "/"));
-        wait_for_held(&lb, 1).await;
-        if returns {
-            registry.register("b0", &old.url());
-        } else {
-            set(&registry, &gap, None).await;
-        }
-        assert_eq!(held.await.unwrap().unwrap().status, status);
-    }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn gap_holds_a_request_although_the_stopped_copies_are_still_listed() {
-    let (registry, mut old, lb) = system("routes: [{ service: web }]").await;
-    let mut other = Backend::start("b1");
-    registry.register("b1", &other.url());
-    lb.wait_for_rotation(&["b0", "b1"]).await;
-    set(&registry, &format!("web{}", flux_records::Pause::GAP_SUFFIX), paused(120_000)).await;
-    old.kill();
-    other.kill();
-    lb.wait_for_rotation(&[]).await;
-
-    let held = tokio::spawn(client::get(lb.http, "/"));
-    wait_for_held(&lb, 1).await;
-    let new = Backend::start("b2");
-    registry.register("b2", &new.url());
-    assert_eq!(held.await.unwrap().unwrap().status, 200);
-}
-
 /// Starts a server with a backlog of one, which is busy for `delay` after each accept. Returns its listening socket too.
 async fn system_with_short_backlog(delay: Duration) -> (Registry, Socket, Balancer) {
     let listener = TcpSocket::new_v4().unwrap();

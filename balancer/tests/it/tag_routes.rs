@@ -97,8 +97,10 @@ async fn tag_cannot_take_traffic_from_a_stored_route_or_the_file() {
     assert_eq!([s.get("free.test/").await, s.get("bank.example/").await], ["thief-1 /", "404"]);
     for (tag, reason) in &rejected {
         let format = if tag.starts_with("traefik") { "traefik" } else { "fabio" };
-        let problem = s.problem(&format!("thief\t\t{format}\t{tag}"));
-        assert!(problem.as_ref().is_some_and(|problem| problem.contains(reason)), "{tag}: {problem:?}");
+        let listed = s.listed();
+        let is_rejected =
+            |row: &String| row.starts_with(&format!("thief {format} {tag} ")) && row.contains(reason);
+        assert!(listed.iter().any(is_rejected), "{tag}: {listed:?}");
     }
     // A service that has moved its host to a stored route or to the file stays ready.
     assert_eq!([s.obstacle("web-1").await.is_some(), s.obstacle("thief-1").await.is_some()], [false, true]);

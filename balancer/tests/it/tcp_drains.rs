@@ -63,6 +63,7 @@ struct System {
     registry: Registry,
     lb: Balancer,
     old: ScriptedBackend,
+    is_paused: bool,
 }
 
 impl System {
@@ -75,7 +76,7 @@ listeners: [{{ address: '127.0.0.1:0', tcp: {{ service: db, tag: primary }} }}]"
         );
         let lb = site::balancer_in(tempfile::tempdir().unwrap(), &registry, &settings).await;
         site::wait_until_up(&lb, "old").await;
-        System { registry, lb, old }
+        System { registry, lb, old, is_paused: false }
     }
 
     /// Opens a connection to the old server.
@@ -85,21 +86,26 @@ listeners: [{{ address: '127.0.0.1:0', tcp: {{ service: db, tag: primary }} }}]"
         client
     }
 
-    /// Holds new connections, as the registry does before it lets a supervisor stop an only copy.
-    async fn hold(&self) {
-        let pause = serde_json::from_slice(flux_records::Pause::OF_DEPLOY).unwrap();
-        pauses::set(&self.registry, "db", Some(pause)).await;
-    }
-
-    async fn drain(&self, id: &str, server: &ScriptedBackend, tags: &[&str], deadline: &str) {
-        let metadata = json!({"flux-deadline": deadline});
+    /// Drains a copy as its supervisor does. It `is_replaced` if its successor waits for its end.
+    async fn drain(
+        &self,
+        id: &str,
+        server: &ScriptedBackend,
+        tags: &[&str],
+        deadline: &str,
+        is_replaced: bool,
+    ) {
+        let mut metadata = json!({"flux-deadline": deadline, "flux-supervisor": "run"});
+        if is_replaced {
+            metadata["flux-replaced"] = "true".into();
+        }
         let fields = json!({"service": "db", "tags": tags, "status": "DRAINING", "metadata": metadata});
         self.registry.register_as(id, &server.url, &fields);
         eventually("it drains", async || self.lb.endpoint(id, "state").await == "draining").await;
     }
 
     async fn drain_old(&self, deadline: &str) {
-        self.drain("old", &self.old, &["primary"], deadline).await;
+        self.drain("old", &self.old, &["primary"], deadline, true).await;
     }
 
     fn is_in_use(&self) -> bool {
@@ -116,7 +122,9 @@ listeners: [{{ address: '127.0.0.1:0', tcp: {{ service: db, tag: primary }} }}]"
         pauses::wait_for_held(&self.lb, 1).await;
         let _new = server(&self.registry, "new", json!({"tags": ["primary"]})).await;
         site::wait_until_up(&self.lb, "new").await;
-        pauses::set(&self.registry, "db", None).await;
+        if self.is_paused {
+            pauses::set(&self.registry, "db", None).await;
+        }
         assert_eq!(client.query().await, "new");
     }
 }
@@ -127,9 +135,8 @@ async fn busy_connection_has_the_deadline_and_stalls_no_new_one() {
     let system = System::start("0s").await;
     let replica = server(&system.registry, "replica", json!({})).await;
     let (pool, mut idle) = (tokio::spawn(system.client().await.stay_busy()), system.client().await);
-    system.hold().await;
     let began = Instant::now();
-    system.drain("replica", &replica, &[], "12s").await;
+    system.drain("replica", &replica, &[], "12s", true).await;
     system.drain_old("12s").await;
     while began.elapsed() < Duration::from_secs(4) {
         system.client().await;
@@ -150,7 +157,6 @@ async fn busy_connection_has_the_deadline_and_stalls_no_new_one() {
 async fn copy_gets_short_connections_until_they_cease() {
     let system = System::start("10s").await;
     system.client().await;
-    system.hold().await;
     system.drain_old("1h").await;
     for _ in 0..7 {
         system.client().await;
@@ -169,7 +175,6 @@ async fn next_copy_does_not_wait_for_a_connection_that_has_long_been_idle() {
     let idle = system.client().await;
     sleep(Duration::from_millis(6500)).await;
     let began = Instant::now();
-    system.hold().await;
     system.drain_old("1h").await;
     idle.closed().await;
     assert!(began.elapsed() < Duration::from_secs(6), "it has had reconnectAfter a second time");
@@ -179,12 +184,12 @@ async fn next_copy_does_not_wait_for_a_connection_that_has_long_been_idle() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pause_of_an_operator_keeps_new_connections_from_a_draining_copy() {
-    let system = System::start("1h").await;
+    let mut system = System::start("1h").await;
     let mut open = system.client().await;
-    system.hold().await;
     system.drain_old("1h").await;
     system.client().await;
     pauses::set(&system.registry, "db", pauses::paused(60_000)).await;
+    system.is_paused = true;
     system.assert_next_connection_waits().await;
     assert_eq!(open.query().await, "old");
 }
@@ -196,7 +201,7 @@ async fn overlapping_copy_gets_the_new_connections_and_the_drain_reports_its_cut
     let _new = server(&system.registry, "new", json!({"tags": ["primary"]})).await;
     site::wait_until_up(&system.lb, "new").await;
     let began = Instant::now();
-    system.drain_old("4s").await;
+    system.drain("old", &system.old, &["primary"], "4s", false).await;
     assert_eq!(Client::connect(&system.lb).await.query().await, "new");
     assert!(pool.await.unwrap() - began >= Duration::from_millis(1900));
     eventually("the cut is counted", async || system.cuts() == 1).await;

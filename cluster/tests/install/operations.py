@@ -3,7 +3,6 @@
 Usage: operations.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
 """
 
-import base64
 import json
 import re
 import sys
@@ -86,11 +85,6 @@ class Cluster:
         under_load(self.first, url(service), action)
         print(f"{action.__name__}: {time.monotonic() - started:.0f} s")
 
-    def is_paused(self, service: str) -> bool:
-        curl = 'curl -fsS --cacert /etc/flux/ca.pem --oauth2-bearer "$(cat /etc/flux/registry/root.token)"'
-        rows = json.loads(self.first.run(f"{curl} https://10.0.0.1:8081/v1/tables/pauses/rows")).get("rows", [])
-        return any(row["key"] == service and b'"paused"' in base64.b64decode(row["value"]) for row in rows)
-
     def kill_upgrade(self, host: Host, point: str, service: str = "") -> None:
         install_package_again(host)
         kill_at(host, point + service, UPGRADE)
@@ -133,13 +127,10 @@ class Cluster:
         self.repeat_upgrade(self.first)
 
     def kill_upgrade_of_an_only_copy(self) -> None:
-        """The registry holds the requests for as long as the command reports to it."""
         before = programs(self.second, "solo")
         self.kill_upgrade(self.second, "upgrade-restart-", "solo")
-        eventually("the pause ends by itself", lambda: not self.is_paused("solo"))
         self.repeat_upgrade(self.second)
         assert programs(self.second, "solo") not in (set(), before)
-        assert not self.is_paused("solo")
 
     def upgrade_of_a_copy_that_a_port_selects(self) -> None:
         """Each host's copy has its own tag. Only the first host's copy has requests that the other cannot take."""
@@ -148,7 +139,6 @@ class Cluster:
             install_package_again(host)
             output = host.run(f"{UPGRADE} 2>&1")
             assert ("holding the requests of tagged" in output) == (host is self.first), output
-            eventually("the pause ends", lambda: not self.is_paused("tagged"))
 
     def upgrade_to_a_program_that_rejects_the_flags(self) -> None:
         supervisor, file = self.second.unit("flux-run@web", "MainPID"), self.second.root / "etc/flux/services/web.env"

@@ -49,6 +49,8 @@ struct State {
     reference: Catalog,
     /// The reference state at each revision.
     states: Vec<RevisionState>,
+    /// The revisions of the instances and of the settings that it has had together.
+    views: BTreeSet<(u64, u64)>,
     /// The revision and catalog hash after each log index.
     catalogs: Vec<(u64, u64)>,
     /// (term, node) of every observed leader.
@@ -144,6 +146,7 @@ impl Checker {
             removals: Vec::new(),
             reference: Catalog::default(),
             states,
+            views: BTreeSet::new(),
             catalogs: Vec::new(),
             leaders: BTreeSet::new(),
             term_began: BTreeMap::new(),
@@ -189,6 +192,15 @@ impl Checker {
     }
 
     /// Returns the violations recorded so far.
+    pub fn is_looking(&self) -> bool {
+        self.state().is_looking
+    }
+
+    /// Returns whether the registry has had these revisions of its instances and its settings at the same time.
+    pub fn has_had(&self, revision: u64, settings_revision: u64) -> bool {
+        self.state().views.contains(&(revision, settings_revision))
+    }
+
     pub fn violations(&self) -> Vec<String> {
         self.state().violations.clone()
     }
@@ -493,6 +505,7 @@ impl State {
                         u64::from(matches!(proposal.command, Command::Expire { term, .. } if late(term)));
                     let before = self.reference.revision();
                     let applied = self.reference.apply(entry.term, proposal);
+                    self.views.insert((self.reference.revision(), self.reference.settings().revision()));
                     self.note_condition(proposal, before, !applied.events.is_empty());
                     if applied.events.is_empty() {
                         continue;

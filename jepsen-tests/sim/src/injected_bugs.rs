@@ -64,10 +64,16 @@ fn search(bug: Bug) -> Option<Search> {
         Bug::NoSessionGrace | Bug::RenewalKeepsRecord => 300,
         Bug::VoteNotPersisted => 500,
         Bug::ReadPointReused => 1_000,
-        Bug::EarlyDrainAck | Bug::KeptCopyStopped | Bug::LostBalancerIgnored => {
+        Bug::EarlyDrainAck | Bug::DrainNotAwaited | Bug::LapsedCopyNotDrained => {
             return Some(Search::Site("Drained"));
         }
-        Bug::LeavingCopyCounts | Bug::ExpiredNotKept => return Some(Search::Site("Served")),
+        Bug::LeavingCopyCounts | Bug::ExpiredNotKept | Bug::SuccessorNotAnnounced | Bug::CrashNotAwaited => {
+            return Some(Search::Site("Served"));
+        }
+        Bug::PortNotRelayed | Bug::StoppedBalancerIgnored | Bug::RelaysNotSaved => {
+            return Some(Search::Site("Relayed"));
+        }
+        Bug::StepAppliedInPart => return Some(Search::Site("Whole")),
         Bug::DeployEndsEarly | Bug::VersionOnlyInDeploy => return Some(Search::Site("Settled")),
         Bug::StopBeforeRecord | Bug::GoodReleaseRejected => return Some(Search::Site("Promoted")),
         Bug::UpEndsRetiring => return Some(Search::Site("Drained")),

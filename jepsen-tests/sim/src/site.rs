@@ -13,12 +13,14 @@
 //! truth       what really runs, which `rules` judges
 //! ```
 
+mod absences;
 mod hangs;
 mod links;
 mod machine;
 mod operator;
 mod orders;
 mod play;
+mod ports;
 mod proxy;
 mod rules;
 mod runner;

@@ -19,6 +19,7 @@ fn deploy(phase: DeployPhase) -> Deploy {
         pins: true,
         allows_status_change: false,
         is_standby: false,
+        stops_first: false,
     }
 }
 

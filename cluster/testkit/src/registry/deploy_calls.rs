@@ -65,14 +65,14 @@ impl Node {
         Ok(self.confirmation().into())
     }
 
-    /// Records no version, and lets a supervisor stop its copies whenever it asks.
+    /// Records no version, and gives no orders.
     pub(super) async fn follow(self, request: wire::FollowRequest) -> Answer<wire::FollowResponse> {
         if self.settings().denies_supervisors {
             return Err(refused(tonic::Code::PermissionDenied, "PERMISSION_DENIED", "no grant"));
         }
         let mut response = wire::FollowResponse::default();
-        response.orders.get_or_insert_default().may_stop = request.wants_pause;
-        if request.known_revision == response.revision && !request.wants_pause {
+        response.orders.get_or_insert_default();
+        if request.known_revision == response.revision {
             sleep(FOLLOW_HOLD).await;
         }
         response.header = self.header();

@@ -203,14 +203,12 @@ fn stopped_balancer_of_a_host_is_missed_until_the_host_is_drained() {
         for version in ["v2", "v3"] {
             let result = first.ctl(&format!("deploy web {version} --steps 100 --hold 1s")).await.ok().out;
             assert!(result.contains("the balancer of edge is stopped"), "{result}");
-            assert!(result.contains("keeps 1 old copy of v1 running for edge"), "{result}");
-            assert_eq!(statuses(&first, &second).await.len(), 2);
+            assert_eq!(statuses(&first, &second).await, ["up"]);
         }
         first.ctl("hosts drain edge").await.ok();
-        eventually("the kept copy stops", TIMEOUT, async || statuses(&first, &second).await == ["up"]).await;
         doctor(0, "edge has been drained").await;
         let result = first.ctl("deploy web v5 --steps 100 --hold 1s").await.ok().out;
-        assert!(result.contains("the balancer of edge is stopped") && !result.contains("keeps"), "{result}");
+        assert!(result.contains("the balancer of edge is stopped"), "{result}");
 
         edge.start_balancer();
         first.ctl("hosts resume edge").await.ok();

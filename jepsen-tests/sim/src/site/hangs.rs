@@ -44,9 +44,7 @@ fn set_condition(site: &Site, copy: &ServiceCopy, condition: Condition) {
     site.note(copy.unit.party, &format!("{} is {condition:?}", copy.id));
     copy.condition.set(condition);
     let is_hung = condition == Condition::Hung;
-    if let Some(listener) = site.listeners.lock().expect("mutex poisoned").get_mut(&copy.address) {
-        listener.is_hung = is_hung;
-    }
+    site.ports.set_hung(&copy.address, is_hung);
     if is_hung {
         copy.place().serves.take();
     }

@@ -60,8 +60,6 @@ pub enum LinkFault {
     Slow,
     /// The nodes do not recognise its token.
     Denied,
-    /// The nodes answer all its calls, except new watches of the catalog.
-    WatchStalled,
 }
 
 /// The links of all parties. Cheap to clone.
@@ -135,7 +133,7 @@ impl Links {
                         NetworkConditions { delay_max, lost: 50, ..NetworkConditions::FAIR },
                     );
                 }
-                Some(LinkFault::Denied | LinkFault::WatchStalled) | None => {}
+                Some(LinkFault::Denied) | None => {}
             }
         }
     }
@@ -223,10 +221,15 @@ impl Links {
         router.clone()
     }
 
+    /// Returns the address from which `party` now connects.
+    pub fn address_of(&self, party: Party) -> Ipv4Addr {
+        self.state().moved.get(&party).copied().unwrap_or(party.address())
+    }
+
     async fn serve(self, node: Process, party: Party, stream: DuplexStream) {
         let router = self.router(&node);
         let connection = registry_node::Connection {
-            peer: SocketAddr::from((self.state().moved.get(&party).copied().unwrap_or(party.address()), 1)),
+            peer: SocketAddr::from((self.address_of(party), 1)),
             stop: CancellationToken::new(),
             streams: Arc::new(Semaphore::new(Semaphore::MAX_PERMITS)),
             tls: false,
@@ -238,15 +241,7 @@ impl Links {
                     .headers_mut()
                     .insert(AUTHORIZATION, HeaderValue::from_static("Bearer an-unknown-token"));
             }
-            let (links, router) = (self.clone(), router.clone());
-            async move {
-                while Some(request.uri().path()) == proto::calls::TABLES_SYNC.grpc
-                    && links.has_fault(party, LinkFault::WatchStalled)
-                {
-                    tokio::time::sleep(Duration::from_millis(100)).await;
-                }
-                router.oneshot(request.map(axum::body::Body::new)).await
-            }
+            router.clone().oneshot(request.map(axum::body::Body::new))
         });
         let server = hyper_util::server::conn::auto::Builder::new(InNode(node.scope));
         let _ = server.serve_connection(TokioIo::new(stream), service).await; // the client sees the failure

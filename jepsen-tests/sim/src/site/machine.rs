@@ -8,13 +8,17 @@ use std::rc::Rc;
 use flux_client::Instance;
 use flux_probe::{Failure, Form, FormSearch, Passed, Probe};
 use flux_session::{CliError, Session};
-use flux_supervisor::embedded::{Machine, Page, Prober, Program, Purpose, Reservation, Startable, Stopped};
+use flux_supervisor::embedded::{
+    Machine, Page, Prober, Program, Purpose, RelayRoute, Reservation, Startable, Stopped,
+};
 use futures_util::future::{LocalBoxFuture, ready};
 use http::{HeaderMap, StatusCode};
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::truth::{Condition, Listener, ServiceCopy, Site, Unit};
+use super::ports::Listener;
+use super::truth::{Condition, ServiceCopy, Site, Unit};
 use super::{hangs, rules};
 
 #[derive(Clone)]
@@ -29,7 +33,9 @@ impl SimMachine {
     }
 
     fn is_free(&self, port: u16) -> bool {
-        self.site.copies.borrow().iter().all(|copy| copy.address != self.address(port))
+        let address = self.address(port);
+        !self.site.ports.is_relayed(&address)
+            && self.site.copies.borrow().iter().all(|copy| copy.address != address)
     }
 
     fn start_copy(&self, what: &Startable<'_>, slot: u32, instance: Option<&Instance>) -> Rc<ServiceCopy> {
@@ -52,7 +58,7 @@ impl SimMachine {
         site.note(self.unit.party, &format!("{} has slot {slot} and version {}", copy.id, copy.version));
         rules::check_start(site, &copy);
         let listener = Listener { since: copy.listens_at, is_hung: copy.condition.get() == Condition::Hung };
-        site.listeners.lock().expect("mutex poisoned").insert(copy.address.clone(), listener);
+        site.ports.listen(&copy.address, listener);
         site.copies.borrow_mut().push(copy.clone());
         if copy.version.starts_with("crash") {
             site.end(&copy);
@@ -97,6 +103,11 @@ impl Machine for SimMachine {
 
     fn is_taken<'a>(&'a self, instance: &'a Instance) -> LocalBoxFuture<'a, bool> {
         Box::pin(ready(!self.is_free(instance.port)))
+    }
+
+    fn relay(&self, port: u16, route: watch::Receiver<RelayRoute>) -> io::Result<Reservation> {
+        self.site.count("relays");
+        self.site.ports.relay(self.address(port), route)
     }
 
     fn prober(&self, _: &str) -> Box<dyn Prober> {
@@ -168,7 +179,7 @@ impl Program for SimProgram {
             if let Job::Serve(copy) = &self.job {
                 rules::check_stop(site, copy);
                 copy.is_signalled.set(true);
-                site.close_listener(copy);
+                site.ports.close(&copy.address);
                 sleep(site.millis(1..1_500)).await;
                 site.end(copy);
             }

@@ -109,7 +109,7 @@ pub async fn release(site: Rc<Site>, service: Rc<Service>) {
             };
         let mut has_standby = false;
         if let Some(version) = version.as_ref().filter(|_| !service.stops_first && !service.is_worker) {
-            let has_cut = site.proxies.iter().any(|proxy| proxy.cut_since.get().is_some());
+            let has_cut = site.proxies.iter().any(|proxy| proxy.is_cut_off.get());
             if site.one_in(if has_cut { 2 } else { 5 }) {
                 line += " --stop-first";
                 service.exclusive_versions.borrow_mut().insert(version.clone());
@@ -122,16 +122,11 @@ pub async fn release(site: Rc<Site>, service: Rc<Service>) {
             }
         }
         let began = Instant::now();
-        service.release.replace(Some(Release {
-            began,
-            ignores_lost: line.starts_with("rollback"),
-            has_standby,
-        }));
+        service.release.replace(Some(Release { has_standby }));
         let is_aborted = version.is_some() && site.one_in(8);
         let abort = async {
             if is_aborted {
                 sleep(site.millis(100..8_000)).await;
-                service.release.borrow_mut().iter_mut().for_each(|release| release.ignores_lost = true);
                 ctl(&site, &format!("rollback {name}")).await;
             }
         };

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::links::{LinkFault, Party};
 use super::truth::{Disturbance, Order, Signals, Site};
-use super::{hangs, operator, orders, proxy, rules, scenes, unit};
+use super::{absences, hangs, operator, orders, proxy, rules, scenes, unit};
 use crate::world::{RunOptions, World};
 
 /// How long commands and faults begin.
@@ -106,13 +106,14 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     play_one_in(3, &mut world, &site, scenes::deny_during_stop_first(site.clone())).await;
     play_one_in(3, &mut world, &site, scenes::restart_after_start_without_registry(site.clone())).await;
     play_one_in(3, &mut world, &site, scenes::return_during_guarded_drain(site.clone())).await;
-    play_one_in(2, &mut world, &site, scenes::return_with_late_catalog(site.clone())).await;
+    play_one_in(4, &mut world, &site, scenes::crash_all_copies(site.clone())).await;
+    play_one_in(4, &mut world, &site, scenes::stop_with_lapsed_lease(site.clone())).await;
     // Few sites have the balancers of hosts that these two need.
-    play_one_in(1, &mut world, &site, scenes::rejoin_after_drain(site.clone())).await;
+    play_one_in(1, &mut world, &site, absences::start_without_registry(site.clone())).await;
     play_one_in(1, &mut world, &site, scenes::upgrade_with_silent_successor(site.clone())).await;
-    play_one_in(3, &mut world, &site, scenes::stop_first_while_lost(site.clone())).await;
+    play_one_in(3, &mut world, &site, absences::deploy_while_lost(site.clone())).await;
     if site.one_in(6) && !world.has_failed() {
-        scenes::rewind_during_trial(&world.cluster, &site).await;
+        absences::rewind_during_trial(&world.cluster, &site).await;
     }
     Report {
         violations: site.checker.violations(),
@@ -137,6 +138,7 @@ async fn start_programs(site: Rc<Site>) {
     }
     loop {
         rules::check_orders(&site);
+        site.proxies.iter().for_each(|proxy| rules::check_view(&site, proxy));
         sleep(CHECK_INTERVAL).await;
     }
 }
@@ -227,9 +229,9 @@ async fn break_links_of_hosts(site: Rc<Site>) {
 async fn break_links_of_balancers(site: Rc<Site>) {
     while site.pause(500..25_000).await {
         let (balancer, fault) = (site.pick(&site.proxies), draw_fault(&site));
-        balancer.cut_since.set((fault != LinkFault::Slow && balancer.serving().is_some()).then(Instant::now));
+        balancer.is_cut_off.set(fault != LinkFault::Slow && balancer.serving().is_some());
         balancer.faults.during(break_link(&site, balancer.party, fault)).await;
-        balancer.cut_since.take();
+        balancer.is_cut_off.set(false);
     }
 }
 

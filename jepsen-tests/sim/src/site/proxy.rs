@@ -1,8 +1,8 @@
 //! Runs a shipped balancer under a steady load, and starts it again whenever it ends.
 
-use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use balancer::config::{Config, Task};
@@ -20,7 +20,8 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::links::Party;
-use super::truth::{Condition, Listener, Order, Proxy, Service, Signals, Site};
+use super::ports::Ports;
+use super::truth::{Condition, Order, Proxy, Service, Signals, Site};
 use super::{hangs, operator, rules};
 
 /// The settings of `registryctl init` that affect picks.
@@ -39,7 +40,7 @@ pub async fn run(site: Rc<Site>, proxy: Rc<Proxy>, token: String) {
         let config = configure(&name, &site.links.endpoints().join(","));
         signals.kill.run_until_cancelled(Box::pin(serve(&site, &proxy, &config, &token, &signals))).await;
         proxy.process.take();
-        proxy.cut_since.take();
+        proxy.is_cut_off.set(false);
         for slot in site.units.iter().flat_map(|unit| &unit.slots) {
             slot.serves.borrow_mut().remove(&proxy.party);
         }
@@ -74,7 +75,8 @@ fn start(
 ) -> (Embedded, DropGuard) {
     let gone = CancellationToken::new();
     let client = site.links.attach(config.registry_client().token(token), party, &gone);
-    let probes = Arc::new(SimProbes { listeners: site.listeners.clone(), idle: IdleConnections::new(0) });
+    let address = site.links.address_of(party).into();
+    let probes = Arc::new(SimProbes { ports: site.ports.clone(), address, idle: IdleConnections::new(0) });
     (Embedded::start(config, client, probes, tasks).expect("the settings are valid"), gone.drop_guard())
 }
 
@@ -113,7 +115,7 @@ async fn request(site: Rc<Site>, proxy: Rc<Proxy>, balancer: Rc<Embedded>, servi
     let head = format!("{} / HTTP/1.1\r\nhost: {}.test\r\n\r\n", site.pick(&["GET", "POST"]), service.name);
     let was_received = std::cell::Cell::new(false);
     let transmit = |endpoint: &Endpoint| {
-        was_received.update(|before| before || site.listener_at(&endpoint.authority).is_some());
+        was_received.update(|before| before || site.reach(proxy.party, &endpoint.authority).is_some());
         attempt(site.clone(), proxy.party, endpoint.authority.clone()).boxed_local()
     };
     let began = Instant::now();
@@ -128,7 +130,7 @@ async fn request(site: Rc<Site>, proxy: Rc<Proxy>, balancer: Rc<Embedded>, servi
 }
 
 async fn attempt(site: Rc<Site>, party: Party, address: Arc<str>) -> Attempt {
-    let Some(copy) = site.listener_at(&address) else {
+    let Some(copy) = site.reach(party, &address) else {
         sleep(Duration::from_millis(1)).await;
         return Attempt::Refused;
     };
@@ -158,7 +160,9 @@ async fn attempt(site: Rc<Site>, party: Party, address: Arc<str>) -> Attempt {
 }
 
 struct SimProbes {
-    listeners: Arc<Mutex<BTreeMap<String, Listener>>>,
+    ports: Ports,
+    /// The balancer's own.
+    address: IpAddr,
     idle: IdleConnections,
 }
 
@@ -166,9 +170,7 @@ impl Probes for SimProbes {
     fn send<'a>(&'a self, order: &'a ProbeOrder) -> BoxFuture<'a, ProbeResult> {
         Box::pin(async {
             sleep(Duration::from_millis(2)).await;
-            let listener =
-                self.listeners.lock().expect("mutex poisoned").get(&*order.endpoint.authority).copied();
-            match listener.filter(|listener| listener.since <= Instant::now()) {
+            match self.ports.connect(self.address, &order.endpoint.authority) {
                 Some(listener) if listener.is_hung => {
                     sleep(PROBE_TIMEOUT).await;
                     ProbeResult::Unhealthy("timed out".to_owned())

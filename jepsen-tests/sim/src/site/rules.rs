@@ -18,7 +18,7 @@ const DEADLINE: Duration = Duration::from_secs(30);
 /// The registry counts a balancer as lost after 15 s of silence.
 pub const LOST_TIME: Duration = Duration::from_secs(16);
 
-/// How long a balancer under load takes to notice a crash, and the leader to begin a hold.
+/// How long a balancer under load takes to notice a crash.
 const REACTION_TIME: Duration = Duration::from_secs(1);
 
 /// A supervisor waits up to 5 s for the registry's version, and a program of the simulation is healthy within 7 s.
@@ -67,9 +67,9 @@ pub fn check_stop(site: &Site, copy: &Rc<ServiceCopy>) {
         let open = Rc::strong_count(&copy.requests[&proxy.party]) - 1;
         if open == 0 && !can_pick(proxy, copy) {
             site.count("drains judged");
-        } else if proxy.faults.reaches(Instant::now()) && is_on_trial(site, copy) {
-            // A copy that has failed its trial is not kept for a lost balancer, which must return to the old one.
-            site.count("drains excused");
+        } else if is_passed_over(site, proxy) {
+            // Its open requests may fail, but the rule Served still covers its next ones.
+            site.count("drains without a balancer");
         } else if is_covered(site, proxy, copy) {
             let number = proxy.party.0;
             site.checker.violated(format!(
@@ -105,9 +105,52 @@ fn check_recorded(site: &Site, copy: &Rc<ServiceCopy>) {
     }
 }
 
-fn is_on_trial(site: &Site, copy: &Rc<ServiceCopy>) -> bool {
-    let is_beside = |other: &Rc<ServiceCopy>| other.slot == copy.slot && !Rc::ptr_eq(other, copy);
-    !copy.is_established.get() && site.copies_of(&copy.unit).iter().any(is_beside)
+/// Returns whether a drain that has just ended may have found `proxy` lost or stopped.
+fn is_passed_over(site: &Site, proxy: &Proxy) -> bool {
+    let now = Instant::now();
+    note_absence(site, proxy);
+    proxy.faults.reaches(now) && proxy.absent_at.get().is_some_and(|at| now < at + REACTION_TIME)
+}
+
+fn note_absence(site: &Site, proxy: &Proxy) {
+    let is_absent = |phase: &Phase| matches!(phase, Phase::Lost | Phase::Stopped);
+    if !site.checker.is_looking() || recorded_phases(site, proxy).iter().any(is_absent) {
+        proxy.absent_at.set(Some(Instant::now()));
+    }
+}
+
+/// Whole: a balancer's view is a state that the registry had. It also notes whether the balancer is absent.
+pub fn check_view(site: &Site, proxy: &Proxy) {
+    note_absence(site, proxy);
+    let Some(table) = proxy.serving().map(|balancer| balancer.table()) else { return };
+    let (revision, settings) = (table.revision, table.settings_revision);
+    if revision > 0 && settings > 0 && site.checker.is_looking() && !site.checker.has_had(revision, settings)
+    {
+        site.checker.violated(format!(
+            "Whole: lb-{} has the instances of revision {revision} with the settings of revision {settings}",
+            proxy.party.0
+        ));
+    }
+}
+
+/// Relayed: the address of each stopped copy among `old` that `proxy` still knows leads to the version `current`.
+pub fn check_relays(site: &Site, proxy: &Proxy, old: &[Rc<ServiceCopy>], current: &str) {
+    let Some(table) = proxy.serving().map(|balancer| balancer.table()) else { return };
+    for copy in old {
+        let mut known =
+            table.services.get(copy.unit.service.name).into_iter().flat_map(|pool| pool.entries());
+        if !known.any(|entry| *entry.endpoint.authority == copy.address) {
+            continue;
+        }
+        site.count("relays judged");
+        let reached = site.reach(proxy.party, &copy.address).map(|reached| reached.version.clone());
+        if reached.as_deref() != Some(current) {
+            site.checker.violated(format!(
+                "Relayed: lb-{} finds {reached:?} instead of {current} at the address of {}",
+                proxy.party.0, copy.id
+            ));
+        }
+    }
 }
 
 pub fn can_pick(proxy: &Proxy, copy: &ServiceCopy) -> bool {
@@ -135,20 +178,7 @@ fn is_covered(site: &Site, proxy: &Proxy, copy: &Rc<ServiceCopy>) -> bool {
         return false;
     }
     // A balancer of no host leaves the roster when it stops, and may then start from its cache without the registry.
-    if !proxy.is_of_host && recorded_phases(site, proxy).is_empty() {
-        return false;
-    }
-    if may_stop_first(&unit.service) {
-        // Such a release is refused only if the balancer is already known to be lost.
-        let release = unit.service.release.borrow().filter(|release| !release.ignores_lost);
-        return recorded_phases(site, proxy).contains(&Phase::Lost)
-            && release.zip(proxy.cut_since.get()).is_some_and(|(release, cut)| {
-                cut + LOST_TIME < release.began
-                    && !site.registry_faults.reaches(cut)
-                    && !unit.faults.reaches(cut)
-            });
-    }
-    true
+    proxy.is_of_host || !recorded_phases(site, proxy).is_empty()
 }
 
 /// Returns the phase of each entry that the roster has for `proxy`.
@@ -171,7 +201,7 @@ fn may_stop_first(service: &Service) -> bool {
 /// Served: a balancer finds an instance while a slot that has served it has had no crash, stop or order.
 pub fn check_refusal(site: &Site, proxy: &Proxy, service: &Rc<Service>, status: StatusCode, began: Instant) {
     for unit in site.units.iter().filter(|unit| Rc::ptr_eq(&unit.service, service) && !unit.is_stopping()) {
-        // A fault can make a replacement that stops first outlast its hold.
+        // A fault can make a replacement that stops first outlast the wait time.
         let may_have_gap = may_stop_first(service) && !site.is_undisturbed(began - DEADLINE);
         if !may_have_gap
             && !may_be_dropped(site, proxy, unit, began)
@@ -348,7 +378,7 @@ pub fn unrest(site: &Site) -> Option<String> {
     let holding = site.proxies.iter().find(|proxy| {
         proxy
             .serving()
-            .is_none_or(|balancer| !balancer.table().pauses.is_empty() || !balancer.table().gaps.is_empty())
+            .is_none_or(|balancer| !balancer.table().pauses.is_empty() || !balancer.table().waits.is_empty())
     });
     holding.map(|proxy| format!("Settled: lb-{} is closed or holds requests", proxy.party.0))
 }

@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use flux_client::Status;
 use futures_util::future::join_all;
-use registry_catalog::{Phase, ServiceName};
-use tokio::time::{Instant, sleep, timeout};
+use registry_catalog::ServiceName;
+use tokio::time::{sleep, timeout};
 
 use super::links::LinkFault;
-use super::truth::{Order, RECONNECT_TIME, Release, Service, ServiceCopy, Site};
+use super::truth::{Order, RECONNECT_TIME, Release, Service, Site};
 use super::{operator, proxy, rules};
-use crate::cluster::Cluster;
 
 /// Within this time a lease expires, and a request that a balancer holds for lack of an instance fails.
 const EXPIRY_TIME: Duration = Duration::from_secs(50);
@@ -51,24 +50,43 @@ pub async fn stop_during_short_cut(site: Rc<Site>) {
     }
 }
 
-/// Lets a balancer miss a deploy with a standby. On its return, it gets the new settings long before the new catalog.
-pub async fn return_with_late_catalog(site: Rc<Site>) {
-    let (Some(service), [balancer, _]) = (overlapping_service(&site), &site.proxies[..]) else { return };
+/// Crashes every copy of a service at once. Its requests must wait for the next ones.
+pub async fn crash_all_copies(site: Rc<Site>) {
+    let service = site.pick(&site.services);
     // The rule Served covers only the slots that have served without a recent fault.
     sleep(RECONNECT_TIME * 2).await;
-    site.note(balancer.party, "it misses a deploy, and then gets the catalog late");
-    site.count("late catalogs");
-    site.links.set_fault(balancer.party, Some(LinkFault::Cut));
-    let absence = async {
-        sleep(rules::LOST_TIME).await;
-        begin_release(service, true);
-        operator::ctl(&site, &format!("deploy {} good900 --hold 2s --standby 40s", service.name)).await;
-        site.links.set_fault(balancer.party, Some(LinkFault::WatchStalled));
-        sleep(site.millis(15_000..30_000)).await;
+    for copy in site.copies_of_service(&service) {
+        site.note(copy.unit.party, &format!("{} crashes with all other copies", copy.id));
+        let serves = copy.place().serves.borrow().clone();
+        site.end(&copy);
+        copy.place().serves.replace(serves);
+    }
+    site.count("total crashes");
+}
+
+/// Stops a supervisor whose leases have expired, before it has registered again. The balancers have kept its copies.
+pub async fn stop_with_lapsed_lease(site: Rc<Site>) {
+    let unit = site.pick(&site.units);
+    let copies = site.copies_of(&unit);
+    site.note(unit.party, "its token is denied until its leases have expired, and it is then stopped");
+    site.links.set_fault(unit.party, Some(LinkFault::Denied));
+    let lapse = async {
+        until(|| copies.iter().all(|copy| rules::own_status(&site, copy).is_none())).await;
+        sleep(site.millis(100..3_000)).await;
     };
-    balancer.faults.during(absence).await;
-    site.links.set_fault(balancer.party, None);
-    await_release(&site, service).await;
+    unit.faults.during(lapse).await;
+    site.links.set_fault(unit.party, None);
+    unit.process.borrow().iter().for_each(|process| process.signals.stop.cancel());
+    unit.slots.iter().for_each(|slot| drop(slot.serves.take()));
+    site.count("stops with a lapsed lease");
+    let stops = copies.iter().map(async |copy| {
+        if until(|| copy.is_signalled.get()).await && site.proxies.iter().any(|it| rules::can_pick(it, copy))
+        {
+            site.checker.violated(format!("Drained: {} is stopped while balancers keep it", copy.id));
+        }
+        copy.exited.cancelled().await;
+    });
+    join_all(stops).await;
 }
 
 /// Denies the token of a host whose open call is about to bring it the order to stop first, so that its drains fail.
@@ -77,7 +95,7 @@ pub async fn deny_during_stop_first(site: Rc<Site>) {
     let Some(unit) = site.units.iter().find(|unit| Rc::ptr_eq(&unit.service, service)) else { return };
     let name = ServiceName::new(service.name).expect("the name is valid");
     service.exclusive_versions.borrow_mut().insert("good800".to_owned());
-    begin_release(service, false);
+    begin_release(service);
     operator::ctl(&site, &format!("deploy {name} good800 --hold 2s --stop-first --detach")).await;
     if until(|| site.committed(|catalog| catalog.versions(&name).orders.stops_old)).await {
         site.note(unit.party, "its token is denied while a deploy stops its copies");
@@ -115,7 +133,7 @@ pub async fn restart_after_start_without_registry(site: Rc<Site>) {
     let mut stale = Vec::new();
     let absence = async {
         sleep(EXPIRY_TIME).await;
-        begin_release(service, false);
+        begin_release(service);
         let copies = site.copies_of(unit);
         if operator::ctl(&site, &format!("restart {} --hold 2s", service.name)).await == 0 {
             stale = copies;
@@ -164,44 +182,6 @@ pub async fn return_during_guarded_drain(site: Rc<Site>) {
     set_min_ready(0).await;
 }
 
-/// Lets a host's balancer that has stopped join the roster, with its cached catalog, just after a drain has passed it over.
-pub async fn rejoin_after_drain(site: Rc<Site>) {
-    let (Some(service), [balancer, _]) = (overlapping_service(&site), &site.proxies[..]) else { return };
-    if !balancer.is_of_host {
-        return;
-    }
-    sleep(RECONNECT_TIME * 2).await;
-    site.note(balancer.party, "it stops, and rejoins without a new catalog while a deploy drains a copy");
-    let old = site.copies_of_service(service);
-    let absence = async {
-        balancer.process.borrow().iter().for_each(|(_, signals)| signals.stop.cancel());
-        if !until(|| rules::recorded_phases(&site, balancer) == [Phase::Stopped]).await {
-            return;
-        }
-        site.links.set_fault(balancer.party, Some(LinkFault::Denied));
-        begin_release(service, false);
-        operator::ctl(&site, &format!("deploy {} good850 --hold 2s --standby 0s --detach", service.name))
-            .await;
-        if until(|| old.iter().any(|copy| rules::own_status(&site, copy) == Some(Status::Draining))).await {
-            sleep(site.millis(100..400)).await;
-            site.count("late rejoins");
-            site.links.set_fault(balancer.party, Some(LinkFault::WatchStalled));
-            balancer.process.borrow().iter().for_each(|(_, signals)| signals.kill.cancel());
-            sleep(Duration::from_secs(10)).await;
-            if let Some(copy) = old.iter().find(|copy| copy.is_signalled.get()) {
-                let number = balancer.party.0;
-                site.checker.violated(format!(
-                    "Drained: {} is stopped, but lb-{number} has not seen its drain",
-                    copy.id
-                ));
-            }
-        }
-    };
-    balancer.faults.during(absence).await;
-    site.links.set_fault(balancer.party, None);
-    await_release(&site, service).await;
-}
-
 /// Upgrades a host's balancer in place. The new process falls silent before it takes over, and the old one confirms a deploy.
 pub async fn upgrade_with_silent_successor(site: Rc<Site>) {
     let balancer = site.proxies.iter().find(|proxy| proxy.is_of_host);
@@ -218,7 +198,7 @@ pub async fn upgrade_with_silent_successor(site: Rc<Site>) {
         sleep(site.millis(0..20_000)).await;
     };
     let deploy = async {
-        begin_release(service, false);
+        begin_release(service);
         operator::ctl(&site, &format!("deploy {} good875 --hold 2s --standby 0s", service.name)).await;
     };
     balancer.faults.during(Box::pin(proxy::run_predecessor(&site, balancer, takeover, deploy))).await;
@@ -226,64 +206,8 @@ pub async fn upgrade_with_silent_successor(site: Rc<Site>) {
     await_release(&site, service).await;
 }
 
-/// Asks for a deploy that stops first while a balancer is lost. That balancer would not learn of the new copies.
-pub async fn stop_first_while_lost(site: Rc<Site>) {
-    let (Some(service), [balancer, _]) = (overlapping_service(&site), &site.proxies[..]) else { return };
-    sleep(RECONNECT_TIME * 2).await;
-    site.note(balancer.party, "it is lost when a deploy that stops first is requested");
-    let mut used = site.copies_of_service(service);
-    used.retain(|copy| rules::can_pick(balancer, copy));
-    site.links.set_fault(balancer.party, Some(LinkFault::Cut));
-    let absence = async {
-        sleep(rules::LOST_TIME).await;
-        service.exclusive_versions.borrow_mut().insert("good890".to_owned());
-        begin_release(service, false);
-        operator::ctl(&site, &format!("deploy {} good890 --hold 2s --stop-first", service.name)).await;
-        if let Some(copy) = used.iter().find(|copy| copy.is_signalled.get()) {
-            let number = balancer.party.0;
-            site.checker.violated(format!("Drained: {} is stopped, but lb-{number} is lost", copy.id));
-        }
-    };
-    balancer.faults.during(absence).await;
-    site.links.set_fault(balancer.party, None);
-    await_release(&site, service).await;
-}
-
-/// Returns the registry to the time before a running deploy, while a balancer that uses the new version is cut off.
-/// The checker cannot follow that, so the run ends with this scene.
-pub async fn rewind_during_trial(cluster: &Cluster, site: &Site) {
-    let (Some(service), balancer) = (overlapping_service(site), site.pick(&site.proxies)) else { return };
-    let disks = Vec::from_iter(cluster.ids().into_iter().map(|id| (id, cluster.disk(id).copy())));
-    let deploy = format!("deploy {} good901 --steps 50,100 --hold 60s", service.name);
-    tokio::select! {
-        biased;
-        _ = operator::ctl(site, &deploy) => return,
-        () = sleep(Duration::from_secs(40)) => {}
-    }
-    let is_tried = |copy: &&Rc<ServiceCopy>| copy.version == "good901" && rules::can_pick(&balancer, copy);
-    let tried = Vec::from_iter(site.copies.borrow().iter().filter(is_tried).cloned());
-    if tried.is_empty() {
-        return;
-    }
-    site.note(balancer.party, "its link is cut, and the registry returns to before the deploy");
-    site.count("rewinds");
-    site.links.set_fault(balancer.party, Some(LinkFault::Cut));
-    site.checker.stop_looking();
-    for (id, copy) in &disks {
-        cluster.crash(*id, false);
-        cluster.disk(*id).roll_back(copy);
-    }
-    disks.iter().for_each(|(id, _)| cluster.start(*id));
-    balancer.faults.during(site.registry_faults.during(sleep(Duration::from_secs(90)))).await;
-    if let Some(copy) = tried.iter().find(|copy| copy.exited.is_cancelled()) {
-        let number = balancer.party.0;
-        site.checker
-            .violated(format!("Drained: {} has not failed its trial, but lb-{number} loses it", copy.id));
-    }
-}
-
 /// Returns whether `has_happened` becomes true within [`STEP_TIME`].
-async fn until(has_happened: impl Fn() -> bool) -> bool {
+pub async fn until(has_happened: impl Fn() -> bool) -> bool {
     let wait = async {
         while !has_happened() {
             sleep(Duration::from_millis(1)).await;
@@ -292,17 +216,17 @@ async fn until(has_happened: impl Fn() -> bool) -> bool {
     timeout(STEP_TIME, wait).await.is_ok()
 }
 
-fn begin_release(service: &Service, has_standby: bool) {
-    service.release.replace(Some(Release { began: Instant::now(), ignores_lost: false, has_standby }));
+pub fn begin_release(service: &Service) {
+    service.release.replace(Some(Release { has_standby: false }));
 }
 
-async fn await_release(site: &Site, service: &Service) {
+pub async fn await_release(site: &Site, service: &Service) {
     if let Some(state) = operator::await_end(site, service.name).await {
         service.version.replace(state.current_version);
     }
     service.release.take();
 }
 
-fn overlapping_service(site: &Site) -> Option<&Rc<Service>> {
+pub fn overlapping_service(site: &Site) -> Option<&Rc<Service>> {
     site.services.iter().find(|service| !service.is_worker && !service.stops_first)
 }

@@ -4,7 +4,6 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::rc::Rc;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use balancer::embedded::Embedded;
@@ -15,6 +14,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::links::{Links, Party};
+use super::ports::Ports;
 use crate::checker::Checker;
 use crate::cluster::Cluster;
 use crate::trace::Trace;
@@ -36,20 +36,13 @@ pub struct Site {
     pub proxies: Vec<Rc<Proxy>>,
     /// The copies that have not exited, oldest first.
     pub copies: RefCell<Vec<Rc<ServiceCopy>>>,
-    /// The copy at each `host:port`. The balancers' probes must be `Send`, so they get only this.
-    pub listeners: Arc<Mutex<BTreeMap<String, Listener>>>,
+    pub ports: Ports,
     pub registry_faults: Disturbance,
     /// Cancelled when no further faults and commands begin.
     pub calm: CancellationToken,
     /// Whether new requests take almost the whole deadline of a drain.
     pub has_long_requests: Cell<bool>,
     pub counts: RefCell<BTreeMap<String, u64>>,
-}
-
-#[derive(Clone, Copy)]
-pub struct Listener {
-    pub since: Instant,
-    pub is_hung: bool,
 }
 
 /// A service with the flags of its supervisors.
@@ -78,9 +71,6 @@ pub struct Service {
 
 #[derive(Clone, Copy)]
 pub struct Release {
-    pub began: Instant,
-    /// Whether the guarantees let it harm a balancer that is lost.
-    pub ignores_lost: bool,
     pub has_standby: bool,
 }
 
@@ -171,8 +161,10 @@ pub struct Proxy {
     /// Whether the registry lists it as a host, and so remembers it while it is stopped.
     pub is_of_host: bool,
     pub faults: Disturbance,
-    /// Since when it has been cut off from the registry while it runs.
-    pub cut_since: Cell<Option<Instant>>,
+    /// Whether it is cut off from the registry while it runs.
+    pub is_cut_off: Cell<bool>,
+    /// When the roster has last had it as lost or stopped.
+    pub absent_at: Cell<Option<Instant>>,
     pub process: RefCell<Option<(Rc<Embedded>, Signals)>>,
 }
 
@@ -235,7 +227,8 @@ impl Site {
             is_of_host,
             party: Party(number),
             faults: Disturbance::default(),
-            cut_since: None.into(),
+            is_cut_off: false.into(),
+            absent_at: None.into(),
             process: None.into(),
         };
         Rc::new(Site {
@@ -248,7 +241,7 @@ impl Site {
             services,
             units,
             copies: RefCell::default(),
-            listeners: Arc::default(),
+            ports: Ports::default(),
             registry_faults: Disturbance::default(),
             calm: CancellationToken::new(),
             has_long_requests: Cell::default(),
@@ -308,8 +301,9 @@ impl Site {
         !of_programs.chain([&self.registry_faults]).any(|faults| faults.reaches(since))
     }
 
-    pub fn close_listener(&self, copy: &ServiceCopy) {
-        self.listeners.lock().expect("mutex poisoned").remove(&copy.address);
+    /// Returns the copy that a connection from `party` to `address` reaches, perhaps through a relay.
+    pub fn reach(&self, party: Party, address: &str) -> Option<Rc<ServiceCopy>> {
+        self.listener_at(&self.ports.destination(self.links.address_of(party).into(), address))
     }
 
     /// Ends the process of `copy`, unless it has ended.
@@ -322,7 +316,7 @@ impl Site {
             copy.unit.service.crashed_at.set(Some(Instant::now()));
         }
         copy.exited.cancel();
-        self.close_listener(copy);
+        self.ports.close(&copy.address);
         self.copies.borrow_mut().retain(|other| !Rc::ptr_eq(other, copy));
     }
 }

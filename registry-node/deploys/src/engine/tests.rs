@@ -41,7 +41,6 @@ struct World {
     supervisors: BTreeMap<&'static str, supervisor::Supervisor>,
     status: Status,
     events: Vec<String>,
-    was_paused: bool,
     /// What the balancer reports.
     features: Vec<String>,
     selectors: Vec<(String, String)>,
@@ -97,7 +96,6 @@ impl World {
             supervisors: BTreeMap::new(),
             status: Status::Up,
             events: Vec::new(),
-            was_paused: false,
             features: vec![FEED_FEATURE.to_owned()],
             selectors: vec![("web".to_owned(), String::new())],
             not_ready: BTreeMap::new(),

@@ -226,8 +226,16 @@ fn version_without_a_share_does_not_return_when_every_host_has_expired() {
     use crate::pool::{Deploy, DeployPhase};
     let (old, new) = ("v1".to_owned(), "v2".to_owned());
     let phase = DeployPhase::Step(50);
-    let running =
-        Deploy { id: 1, old, new, phase, pins: false, allows_status_change: false, is_standby: false };
+    let running = Deploy {
+        id: 1,
+        old,
+        new,
+        phase,
+        pins: false,
+        allows_status_change: false,
+        is_standby: false,
+        stops_first: false,
+    };
     // The shares may end before or after the balancer sees the expiry.
     for (before, after) in [("10 expire a b", "20 tick"), ("10 tick", "20 expire a b")] {
         for (share, deploy, expected) in

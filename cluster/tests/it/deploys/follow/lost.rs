@@ -7,6 +7,10 @@ use nix::{
     sys::signal::{Signal, kill},
     unistd::Pid,
 };
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 
 use super::{Site, one_node, operators::hold_request};
 use crate::{
@@ -29,31 +33,41 @@ async fn node_logs(site: &Site<'_>, text: &str) {
     eventually(text, TIMEOUT, async || fs::read_to_string(&log).is_ok_and(|log| log.contains(text))).await;
 }
 
+/// Returns the response at `port` of this machine, on which the lost balancer runs too.
+async fn page_at(port: u16) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
+    stream.write_all(b"GET / HTTP/1.1\r\nhost: web\r\nconnection: close\r\n\r\n").await?;
+    let mut response = String::new();
+    stream.read_to_string(&mut response).await?;
+    Ok(response)
+}
+
 #[test]
-fn old_copy_runs_until_the_lost_balancer_has_confirmed() {
+fn old_port_leads_a_lost_balancer_to_the_current_release() {
     with_cluster(options("follow_lost", 2), async |cluster| {
-        let site = Site::start(cluster, 1, "--version good1").await;
+        let mut site = Site::start(cluster, 1, "--version good1").await;
         let first = site.programs(0)[0];
+        let port = site.registry.list(Some("web")).await.expect("the registry runs").value[0].port;
+        let leads_to = async |version: &str| {
+            let is_relayed = async || page_at(port).await.is_ok_and(|page| page.contains(version));
+            eventually(&format!("the old port leads to {version}"), TIMEOUT, is_relayed).await;
+        };
         cluster.pause("lb-2").await.expect("it is running");
         node_logs(&site, "the balancer is silent").await;
-        for version in ["good2", "good3"] {
-            let result = site.expect(0, &format!("deploy web {version} --steps 100 --hold 0s")).await;
-            assert!(result.contains("keeps 1 old copy of good1 running for lb-2"), "{result}");
+        for (version, flag) in [("good2", "--steps 100"), ("good3", "--stop-first"), ("good4", "--steps 100")]
+        {
+            site.expect(0, &format!("deploy web {version} {flag} --hold 0s")).await;
+            assert_eq!(site.versions().await, [version]);
+            assert!(!runs(first));
+            leads_to(version).await;
         }
-        assert_eq!(site.versions().await, ["good1", "good3"]);
-        assert!(runs(first));
-        shows(cluster, 1, "doctor", &["keeps 1 old copy of good1 running for lb-2"]).await;
-        let refusal = expect(cluster, 4, &["deploy", "web", "good4", "--stop-first"]).await;
-        assert!(refusal.contains("lost lb-2"), "{refusal}");
 
-        let all = site.registry.list(Some("web")).await.expect("the registry runs").value;
-        let kept = &all.iter().find(|it| it.version == "good1").expect("it is registered").id;
-        assert!(expect(cluster, 4, &["drain", kept, "--wait"]).await.contains("lost lb-2"));
-        expect(cluster, 0, &["drain", kept, "--wait", "--ignore-lost-balancers"]).await;
-
+        site.signal(0, Signal::SIGTERM);
+        site.hosts[0].wait().await.expect("it is a child");
+        site.restart(0).await;
+        leads_to("good4").await;
         cluster.resume("lb-2").await.expect("it is paused");
-        site.settle("good3", 1).await;
-        assert!(!runs(first));
+        site.settle("good4", 1).await;
     });
 }
 
@@ -71,19 +85,11 @@ fn nothing_is_replaced_without_a_balancer_unless_the_user_insists() {
         }
         assert_eq!(site.programs(0), [first]);
 
-        let result = site.expect(0, "restart web --hold 1s --ignore-lost-balancers").await;
-        assert!(result.contains("keeps 1 old copy of good1 running for lb-1"), "{result}");
+        site.expect(0, "restart web --hold 1s --ignore-lost-balancers").await;
+        assert!(!runs(first));
         // The supervisor learns of the loss again once the restart has ended.
         shows(cluster, 4, &format!("reload {supervisor}"), &["no balancer is connected"]).await;
-        let result =
-            expect(cluster, 0, &["reload", &supervisor.to_string(), "--ignore-lost-balancers"]).await;
-        // The balancer cannot have known the copy that the restart has started.
-        assert!(result.contains("running for lb-1") && runs(first), "{result}");
-        let second = site.programs(0)[1];
-        eventually("the second copy stops", TIMEOUT, async || !runs(second)).await;
-
-        site.expect(0, "balancers remove lb-1").await;
-        eventually("the kept copy stops", TIMEOUT, async || !runs(first)).await;
+        expect(cluster, 0, &["reload", &supervisor.to_string(), "--ignore-lost-balancers"]).await;
         site.settle("good1", 1).await;
     });
 }

@@ -128,7 +128,16 @@ impl Plan {
             .as_ref()
             .filter(|_| self.candidate == Some(release))
             .map_or(0, |it| it.generation);
-        self.actions.push(Action::Start(Start { id, release, version, generation, slot, role, stops_first, comparison }));
+        self.actions.push(Action::Start(Start {
+            id,
+            release,
+            version,
+            generation,
+            slot,
+            role,
+            stops_first,
+            comparison,
+        }));
     }
 
     /// Returns the checks of the running deploy or restart.
@@ -159,7 +168,8 @@ impl Plan {
             let is_chosen = !copy.is_on_trial || copy.is_exclusive;
             copy.slot == slot && copy.is_healthy() && is_chosen && !self.is_standby(copy)
         };
-        let rank = |copy: &&PlannedCopy| (copy.is_failing(), copy.state != Ready, Some(copy.release) != self.wanted);
+        let rank =
+            |copy: &&PlannedCopy| (copy.is_failing(), copy.state != Ready, Some(copy.release) != self.wanted);
         self.copies.iter().filter(serves).min_by_key(rank).map(|copy| copy.id)
     }
 

@@ -116,7 +116,9 @@ impl Plan {
         let steps = [&[Step::Load], self.replacement_steps(&settings)].concat();
         self.begin(Origin::Reload, release, steps, settings, comparison);
         let is_refusable = !std::mem::take(&mut self.ignores_lost) && self.old_copy().is_some();
-        if let Some(reason) = self.orders.lost.as_ref().filter(|_| is_refusable).and_then(LostBalancers::objection) {
+        if let Some(reason) =
+            self.orders.lost.as_ref().filter(|_| is_refusable).and_then(LostBalancers::objection)
+        {
             self.job.iter_mut().for_each(|job| job.fail(&reason));
         }
         release

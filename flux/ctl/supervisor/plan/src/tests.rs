@@ -1,5 +1,4 @@
 mod hangs;
-mod kept;
 mod random;
 mod renewals;
 
@@ -271,14 +270,13 @@ fn rollback_takes_a_copy_that_is_on_standby_or_draining() {
 }
 
 #[test]
-fn reload_that_stops_first_holds_the_requests_until_a_copy_serves() {
+fn reload_that_stops_first_is_between_copies_until_one_serves() {
     let mut host = Host::serving(|it| it.profile.stop_first = true);
-    assert_eq!([host.reload(), host.finish()], ["prepare v1", ""]);
-    assert_eq!(host.order("v1", None, 0, Orders { may_stop: true, ..Orders::default() }), "force 1");
+    assert_eq!([host.reload(), host.finish()], ["prepare v1", "force 1"]);
     assert_eq!([host.end(1), host.fail(2), host.end(2)], ["start 2 v1", "", "first 3 v1"]);
-    assert!(host.plan.report().wants_pause);
+    assert!(host.plan.report().is_between_copies);
     assert_eq!(host.ready(3), "not reloaded");
-    assert!(!host.plan.report().wants_pause);
+    assert!(!host.plan.report().is_between_copies);
 }
 
 #[test]
@@ -339,38 +337,30 @@ fn task_of_a_deploy_that_has_ended_is_not_begun() {
 }
 
 #[test]
-fn requests_are_held_before_copies_make_room_outside_a_deploy() {
-    let granted = |stops_old| Orders { may_stop: true, stops_old, ..Orders::default() };
+fn copies_make_room_outside_a_deploy() {
     // Without the flag, the registry orders the stop.
     for has_flag in [true, false] {
         let mut host = Host::serving(|it| it.profile.stop_first = has_flag);
-        assert_eq!(host.order("v0", None, 0, Orders { stops_old: !has_flag, ..Orders::default() }), "");
-        assert!(host.plan.report().wants_pause);
-        assert_eq!(host.order("v0", None, 0, granted(!has_flag)), "force 1");
-        assert_eq!(host.end(1) + &host.order("v0", None, 0, granted(false)), "first 2 v0");
-        assert!(host.plan.report().wants_pause);
-        host.ready(2);
-        assert!(!host.plan.report().wants_pause && host.task().is_none());
+        assert_eq!(
+            host.order("v0", None, 0, Orders { stops_old: !has_flag, ..Orders::default() }),
+            "force 1"
+        );
+        assert_eq!(host.end(1) + &host.assign("v0", None, 0), "first 2 v0");
     }
-    let mut host = Host::serving(|it| it.profile.stop_first = true);
-    assert_eq!(host.assign("v0", None, 0), "");
-    assert_eq!(host.wait(Duration::from_secs(20)), "force 1");
 }
 
-/// The registry was rolled back into a deploy that stops first, and that has ended its own pause.
 #[test]
-fn requests_are_held_before_copies_make_room_for_a_candidate() {
-    let orders = |may_stop| Orders { stops_old: true, may_stop, ..Orders::default() };
-    for recorded in ["v0", "v1"] {
-        let mut host = Host::serving(|_| {});
-        assert_eq!(host.order(recorded, Some("v2"), 7, orders(false)), "");
-        assert!(host.plan.report().wants_pause);
-        assert_eq!(host.order(recorded, Some("v2"), 7, orders(true)), "force 1");
-        assert_eq!(host.end(1), "start 2 v2");
-        assert!(host.plan.report().wants_pause);
-        host.ready(2);
-        assert!(!host.plan.report().wants_pause);
-    }
+fn old_ports_lead_to_a_copy_on_trial_only_if_it_runs_alone() {
+    let mut host = Host::deploying();
+    assert_eq!(host.plan.current_copy(0), Some(host.copies[0]));
+    assert_eq!(host.assign("v2", None, 7), "stop 1");
+    assert_eq!([host.plan.current_copy(0), host.plan.current_copy(1)], [Some(host.copies[1]), None]);
+
+    let mut host = Host::serving(|_| {});
+    assert_eq!(host.order("v1", Some("v2"), 7, Orders { stops_old: true, ..Orders::default() }), "force 1");
+    assert_eq!((host.end(1), host.plan.current_copy(0)), ("start 2 v2".to_owned(), None));
+    host.ready(2);
+    assert_eq!(host.plan.current_copy(0), Some(host.copies[1]));
 }
 
 #[test]

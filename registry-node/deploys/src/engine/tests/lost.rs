@@ -13,12 +13,6 @@ fn ignoring(plan: DeployPlan) -> DeployPlan {
 }
 
 impl World {
-    /// Adds a second balancer, which never reports.
-    fn add_silent_edge(&mut self) {
-        self.join_balancer("edge");
-        self.supervisors.values_mut().for_each(|host| host.keeps = true);
-    }
-
     #[track_caller]
     fn refuses(&mut self, request: Request, text: &str) {
         let before = self.catalog.hash();
@@ -33,16 +27,13 @@ impl World {
 }
 
 #[test]
-fn result_and_placement_name_the_kept_copies() {
-    for (request, version) in [(deploy("v2", plan()), "v2"), (restart(), "v1")] {
+fn lost_balancer_holds_up_no_replacement() {
+    let stop_first = DeployPlan { stop_first: true, ..plan() };
+    for request in [deploy("v2", plan()), deploy("v2", stop_first), restart()] {
         let mut world = World::supervised(&["a"], &profile());
-        world.add_silent_edge();
-        assert_eq!(world.succeeds(request), format!("a start {version}"));
-        assert!(world.has_note("a keeps 1 old copy of v1 running for edge"), "{:?}", world.latest().notes);
-        world.change_leader();
+        world.join_balancer("edge");
         world.pass(LOST_AFTER);
-        let placement = world.engine.placements((&world.catalog, &world.tracker), None, "").next().unwrap();
-        assert_eq!((&*placement.kept, &*placement.problem), ("1 old copy of v1 running for edge", ""));
+        assert!(world.succeeds(request).contains("a stop v1"));
     }
 }
 
@@ -59,37 +50,13 @@ fn only_a_rollback_or_the_flag_goes_ahead_without_any_balancer() {
 }
 
 #[test]
-fn copies_that_cannot_be_kept_are_not_replaced() {
-    let stop_first = || DeployPlan { stop_first: true, ..plan() };
-    let mut world = World::supervised(&["a"], &profile());
-    world.add_silent_edge();
-    world.pass(LOST_AFTER);
-    world.refuses(
-        deploy("v2", stop_first()),
-        "lost edge, which may still use the old copies, and --stop-first",
-    );
-    assert!(world.succeeds(deploy("v2", ignoring(stop_first()))).contains("a stop v1"));
-
-    let mut world = World::supervised(&["a"], &Profile { stop_first: true, ..profile() });
-    world.add_silent_edge();
-    world.pass(LOST_AFTER);
-    world.refuses(restart(), "--stop-first");
-
-    let mut world = World::new(&["a"]);
-    world.add_silent_edge();
-    world.pass(LOST_AFTER);
-    world.refuses(deploy("v2", plan()), "the supervisor on a has a fixed port");
-}
-
-#[test]
-fn deploy_ends_unchanged_if_the_balancer_was_cut_off_just_before() {
-    for (plan, is_connected) in [(DeployPlan { stop_first: true, ..plan() }, true), (plan(), false)] {
+fn deploy_ends_unchanged_if_every_balancer_was_cut_off_just_before() {
+    for stop_first in [true, false] {
         let mut world = World::supervised(&["a"], &profile());
-        world.add_silent_edge();
-        world.is_connected = is_connected;
-        world.deploy("v2", plan).unwrap();
+        world.is_connected = false;
+        world.deploy("v2", DeployPlan { stop_first, ..plan() }).unwrap();
         world.reach(Phase::Done, 0);
-        assert!(world.latest().reason.contains("may still use the old copies"));
+        assert!(world.latest().reason.contains("no balancer is connected"), "{}", world.latest().reason);
         assert_eq!(world.events, [""; 0]);
     }
 }

@@ -1,7 +1,7 @@
 //! Deploys, restarts and placements with hosts that take orders.
 
-use flux_records::{Pause, supervision::Profile};
-use registry_catalog::{SettingsChange, tables::RowWrite};
+use flux_records::supervision::Profile;
+use registry_catalog::SettingsChange;
 
 use super::{supervisor::profile, *};
 use crate::barriers::{Need, placement_shortages};
@@ -51,12 +51,11 @@ impl World {
 }
 
 #[test]
-fn registry_that_returns_into_a_deploy_that_stops_first_holds_the_requests_again() {
+fn registry_that_returns_into_a_deploy_that_stops_first_stops_first_again() {
     let mut world = World::supervised(&["a"], &profile());
     world.request(deploy("v2", DeployPlan { stop_first: true, steps: vec![100], ..plan() })).unwrap();
     world.reach(Phase::Steps, 100);
     world.pass(3 * TICK);
-    assert_eq!(world.events.last().unwrap(), "resume");
     let snapshot = world.catalog.clone();
     world.reach(Phase::Done, 100);
     world.succeeds(deploy("v3", plan()));
@@ -65,7 +64,7 @@ fn registry_that_returns_into_a_deploy_that_stops_first_holds_the_requests_again
     world.catalog = snapshot;
     world.change_leader();
     world.pass(2 * SECOND);
-    assert_eq!(world.events.join(", "), "pause, a stop v3, a start v2, resume");
+    assert_eq!(world.events.join(", "), "a stop v3, a start v2");
 }
 
 #[test]
@@ -237,10 +236,10 @@ fn version_on_standby_does_not_count_as_serving() {
     let mut world = World::supervised(&["a"], &profile());
     world.tick();
     world.succeeds(deploy("v2", DeployPlan { standby_ms: 600_000, ..plan() }));
-    for (lost, is_short) in [("v1", false), ("v2", true)] {
-        let shortages =
-            world.tracker.shortages_without(&world.catalog, &web(), |record| record.spec.version == lost);
-        assert_eq!(shortages.iter().any(|shortage| shortage.need == Need::Service), is_short, "{lost}");
+    for (elsewhere, is_short) in [("v1", true), ("v2", false)] {
+        world.register("b", elsewhere);
+        let shortages = world.tracker.shortages(&world.catalog, None, &["a".to_owned()].into());
+        assert_eq!(shortages.iter().any(|shortage| shortage.need == Need::Service), is_short, "{elsewhere}");
     }
 }
 
@@ -277,18 +276,15 @@ fn host_that_has_missed_a_stop_catches_up_before_it_joins_the_next_deploy() {
 }
 
 #[test]
-fn stop_first_holds_the_requests_while_no_copy_runs() {
+fn stop_first_stops_every_copy_before_it_starts_one() {
     let mut world = World::supervised(&["a", "b"], &profile());
     let stop_first = |version| deploy(version, DeployPlan { stop_first: true, ..plan() });
-    assert_eq!(
-        world.succeeds(stop_first("v2")),
-        "pause, a stop v1, b stop v1, a start v2, b start v2, resume"
-    );
-    assert_eq!(world.succeeds(ROLL_BACK), "pause, a stop v2, b stop v2, a start v1, b start v1, resume");
+    assert_eq!(world.succeeds(stop_first("v2")), "a stop v1, b stop v1, a start v2, b start v2");
+    assert_eq!(world.succeeds(ROLL_BACK), "a stop v2, b stop v2, a start v1, b start v1");
     world.host("b").fails = vec!["start v3"];
     assert_eq!(
         world.fails(stop_first("v3"), "b: exited with 3"),
-        "pause, a stop v1, b stop v1, a start v3, b start v3, a stop v3, a start v1, b start v1, resume"
+        "a stop v1, b stop v1, a start v3, b start v3, a stop v3, a start v1, b start v1"
     );
 
     world.request(stop_first("v4")).unwrap();
@@ -298,28 +294,7 @@ fn stop_first_holds_the_requests_while_no_copy_runs() {
     world.crash("a", "start v4");
     world.reach(Phase::Done, 0);
     world.tick();
-    assert_eq!(world.events.join(", "), "pause, b stop v4, a start v1, b start v1, resume");
-}
-
-#[test]
-fn a_rollback_holds_the_requests_for_the_only_host_if_it_vanishes_without_a_copy() {
-    for (hosts, returns) in [(&["a"][..], true), (&["a"], false), (&["a", "b"], false)] {
-        let mut world = World::supervised(hosts, &profile());
-        world.host("a").hangs = vec!["start v2"];
-        world.deploy("v2", DeployPlan { stop_first: true, ..plan() }).unwrap();
-        world.pass(3 * SECOND);
-        world.host("a").is_silent = true;
-        world.request(ROLL_BACK).unwrap();
-        world.pass(20 * SECOND);
-        let is_held = |world: &World| world.catalog.table(Table::Pauses).get("web").is_some();
-        assert_eq!(is_held(&world), hosts.len() == 1);
-        assert_eq!(world.latest().stage().phase == Phase::Done, hosts.len() > 1);
-
-        world.host("a").is_silent = !returns;
-        world.pass(if returns { 2 * SECOND } else { 105 * SECOND });
-        assert_eq!((world.latest().stage().phase, is_held(&world)), (Phase::Done, false));
-        assert_eq!(world.events.join(", ").ends_with("a start v1, resume"), returns, "{:?}", world.events);
-    }
+    assert_eq!(world.events.join(", "), "b stop v4, a start v1, b start v1");
 }
 
 #[test]
@@ -333,7 +308,7 @@ fn a_rollback_before_the_new_version_has_started_brings_the_old_copies_back_with
     }
     world.host("b").is_silent = true;
     world.pass(2 * SECOND);
-    assert_eq!(world.events.join(", "), "pause, a stop v1");
+    assert_eq!(world.events.join(", "), "a stop v1");
 
     (world.applies_settings, world.host("b").is_silent) = (false, false);
     world.request(ROLL_BACK).unwrap();
@@ -345,31 +320,26 @@ fn a_rollback_before_the_new_version_has_started_brings_the_old_copies_back_with
 }
 
 #[test]
-fn a_deploy_and_an_operator_do_not_lift_each_others_pause() {
+fn deploy_that_stops_first_writes_no_pause_and_ends_one_that_an_earlier_release_has_left() {
     let mut world = World::supervised(&["a"], &Profile { stop_first: true, ..profile() });
-    let stop = Pause::Stopped { message: String::new(), allow: Vec::new() }.encode();
-    let write = |write| Command::WriteRows { table: Table::Pauses, writes: vec![write] };
-    let row = |world: &World| world.catalog.table(Table::Pauses).get("web").unwrap().value.to_vec();
-    world.apply(write(RowWrite::put("web", stop.clone())));
-    world.host("a").hangs = vec!["start v2"];
-    world.deploy("v2", plan()).unwrap();
-    world.pass(5 * SECOND);
-    assert_eq!((row(&world), world.instances().len()), (stop.clone(), 0));
-    world.apply(write(RowWrite::delete("web")));
-    assert!(matches!(serde_json::from_slice::<Pause>(&row(&world)), Ok(Pause::Paused { .. })));
-    world.apply(write(RowWrite::put("web", stop.clone())));
-    world.host("a").hangs.clear();
-    world.reach(Phase::Done, 100);
-    assert_eq!(row(&world), stop);
+    world.succeeds(deploy("v2", plan()));
+    assert_eq!(world.catalog.table(Table::Pauses).revision(), 0);
+
+    let mut rows = ServiceDeploys::read(&world.catalog, &web(), 1);
+    let mut orders = serde_json::to_value(&rows.versions.orders).unwrap();
+    orders["paused"] = true.into();
+    rows.versions.orders = serde_json::from_value(orders).unwrap();
+    world.apply(Command::WriteRows { table: Table::Deploys, writes: rows.writes(&world.catalog) });
+    assert!(world.catalog.table(Table::Pauses).get("web").is_some());
+    world.change_leader();
+    world.pass(2 * SECOND);
+    assert!(world.catalog.table(Table::Pauses).get("web").is_none());
 }
 
 #[test]
 fn a_host_cannot_be_spared_while_a_deploy_has_stopped_its_copy() {
     for (worker, expected) in [(false, Need::HeldRequests), (true, Need::Jobs)] {
         let mut world = World::supervised(&["a"], &Profile { worker, stop_first: true, ..profile() });
-        // An operator's stop takes the place of the deploy's row in the table.
-        let stop = Pause::Stopped { message: String::new(), allow: Vec::new() }.encode();
-        world.apply(Command::WriteRows { table: Table::Pauses, writes: vec![RowWrite::put("web", stop)] });
         world.host("a").hangs = vec!["start v2"];
         world.deploy("v2", plan()).unwrap();
         world.pass(5 * SECOND);

@@ -129,10 +129,10 @@ fn other_hosts_do_not_outweigh_the_one_whose_new_copy_fails() {
 }
 
 #[test]
-fn hosts_that_stop_first_take_turns_and_pause_only_if_no_other_serves() {
+fn hosts_that_stop_first_take_turns() {
     let profile = Profile { stop_first: true, fixed: true, ..profile() };
     let mut world = World::supervised(&["a"], &profile);
-    assert_eq!(world.succeeds(restart()), "pause, a stop v1, a start v1, resume");
+    assert_eq!(world.succeeds(restart()), "a stop v1, a start v1");
     world.begin_trial();
     world.crash_newest("a");
     world.reach(Phase::Done, 0);
@@ -142,56 +142,6 @@ fn hosts_that_stop_first_take_turns_and_pause_only_if_no_other_serves() {
         World::supervised(&["a", "b", "c"], &profile).succeeds(restart()),
         "a stop v1, a start v1, b stop v1, b start v1, c stop v1, c start v1"
     );
-}
-
-#[test]
-fn a_pause_outlasts_a_host_that_falls_silent_between_two_copies() {
-    let fall_silent = || {
-        let mut world = World::supervised(&["a"], &Profile { stop_first: true, ..profile() });
-        world.host("a").hangs = vec!["start v1"];
-        world.request(restart()).unwrap();
-        world.pass(2 * SECOND);
-        world.host("a").is_silent = true;
-        world.pass(60 * SECOND);
-        assert_eq!(world.events.join(", "), "pause, a stop v1");
-        world
-    };
-    let mut returns = fall_silent();
-    returns.host("a").hangs.clear();
-    returns.host("a").is_silent = false;
-    returns.pass(5 * SECOND);
-    assert!(returns.events.join(", ").ends_with("a start v1, resume"), "{:?}", returns.events);
-
-    let mut is_gone = fall_silent();
-    is_gone.pass(65 * SECOND);
-    assert_eq!(is_gone.events.join(", "), "pause, a stop v1, resume");
-}
-
-#[test]
-fn a_new_leader_keeps_a_pause_while_the_hosts_may_still_correct_their_instances() {
-    for is_corrected in [true, false] {
-        let mut world = World::supervised(&["a"], &Profile { stop_first: true, ..profile() });
-        world.host("a").hangs = vec!["start v1"];
-        world.request(restart()).unwrap();
-        world.pass(2 * SECOND);
-        world.request(ROLL_BACK).unwrap();
-        world.pass(2 * SECOND);
-        let snapshot = world.catalog.clone();
-        world.host("a").hangs.clear();
-        world.pass(5 * SECOND);
-        assert!(world.events.join(", ").ends_with("a start v1, resume"), "{:?}", world.events);
-
-        world.events.clear();
-        world.catalog = snapshot;
-        world.change_leader();
-        world.pass(2 * SECOND);
-        assert_eq!(world.events, ["pause"]);
-        if is_corrected {
-            world.register("a", "v1");
-        }
-        world.pass(if is_corrected { SECOND } else { 7 * SECOND });
-        assert_eq!(world.events, ["pause", "resume"]);
-    }
 }
 
 #[test]
@@ -277,7 +227,7 @@ fn a_moved_tag_honours_a_flag_or_fails_before_its_command() {
     assert_eq!(world.succeeds(Request::Promote { id: 0 }), "b start v1, a stop v1, b stop v1");
     assert_eq!(
         world.succeeds(deploy("v1", DeployPlan { stop_first: true, ..plan() })),
-        "a migrate v1, pause, a stop v1, b stop v1, a start v1, b start v1, resume"
+        "a migrate v1, a stop v1, b stop v1, a start v1, b start v1"
     );
 }
 

@@ -23,8 +23,6 @@ pub(super) struct Supervisor {
     pub tag: Option<PinnedImage>,
     pub last_pin: Option<PinnedImage>,
     pub is_silent: bool,
-    /// Whether a lost balancer has not seen the drains of its copies.
-    pub keeps: bool,
 }
 
 pub(super) fn profile() -> Profile {
@@ -102,10 +100,6 @@ impl World {
             self.hear(&SupervisorReport::new(&host.id, name, self.seq, &acted_on, profile, report));
         }
         self.supervisors = all;
-        let is_paused = self.catalog.table(Table::Pauses).get("web").is_some();
-        if std::mem::replace(&mut self.was_paused, is_paused) != is_paused {
-            self.events.push(if is_paused { "pause" } else { "resume" }.to_owned());
-        }
     }
 
     fn perform(&mut self, name: &str, host: &mut Supervisor, action: Action) {
@@ -123,14 +117,6 @@ impl World {
             Action::Start(start) => {
                 host.versions.insert(start.id, start.version.clone());
                 (start.id, format!("start {}", start.version))
-            }
-            Action::Stop { id, force: false } if host.keeps => {
-                self.apply(Command::SetStatus {
-                    id: super::id(&format!("{name}-{id}")),
-                    status: Status::Draining,
-                    reg_rev: None,
-                });
-                return host.plan.kept(*id, "edge".to_owned());
             }
             Action::Stop { id, .. } | Action::Dismiss { id, .. } | Action::Release(id) => {
                 (*id, format!("stop {}", host.versions[id]))

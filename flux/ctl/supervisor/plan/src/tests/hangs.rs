@@ -158,9 +158,7 @@ fn spared_copy_outlasts_a_deploy_and_a_reload_unless_copies_cannot_overlap() {
     assert_eq!(host.end(2), "reloaded");
 
     let mut host = Host::sparing();
-    let stops_old = Orders { stops_old: true, may_stop: true, ..Orders::default() };
-    let actions = host.order("v1", None, 7, Orders { may_stop: false, ..stops_old.clone() })
-        + &host.order("v1", None, 7, stops_old);
+    let actions = host.order("v1", None, 7, Orders { stops_old: true, ..Orders::default() });
     assert_eq!(actions, "force 2, release 1");
     assert_eq!(host.states(), "v1 Stopping, v1 Stopping");
 }

@@ -66,7 +66,7 @@ impl Machine {
                 plan.failed(id, Failure::new("exited with 3"), now);
             }
             None => plan.finished(id, rng.bool()),
-            Some((_, true)) if rng.bool() => plan.kept(id, "lb".to_owned()),
+            Some((_, true)) if rng.bool() => plan.spared(id),
             Some((_, true)) => {
                 self.copies.remove(&id);
                 plan.ended(id);
@@ -87,19 +87,17 @@ fn change(assignment: &mut Assignment, rng: &mut Rng) {
     let kind = rng.choice([BeforeDeploy, Prepare, Load]).unwrap();
     let orders = assignment.orders.get_or_insert_default();
     orders.stalled = vec!["copy".to_owned()];
-    match rng.u8(..13) {
+    match rng.u8(..11) {
         0 => assignment.version = version,
         1 => assignment.candidate = rng.bool().then_some(version),
         2 => assignment.deploy_id = rng.u64(..3),
         3 => orders.task = rng.bool().then(|| Task { id: rng.u64(..), kind, version }),
         4 => orders.standby = is_set.then_some(version),
         5 => orders.stops_old = is_set,
-        6 => orders.may_stop = is_set,
-        7 => orders.is_rollback = is_set,
-        8 => orders.keeps_copies = !is_set,
-        9 => orders.renews = rng.bool(),
-        10 => orders.next = rng.bool().then(|| ReleaseId { generation: rng.u64(..4), image: None }),
-        11 => orders.recorded.generation = rng.u64(..4),
+        6 => orders.is_rollback = is_set,
+        7 => orders.renews = rng.bool(),
+        8 => orders.next = rng.bool().then(|| ReleaseId { generation: rng.u64(..4), image: None }),
+        9 => orders.recorded.generation = rng.u64(..4),
         _ => orders.delays_start = is_set,
     }
 }
@@ -144,7 +142,7 @@ fn host_runs_only_the_recorded_version_once_the_failures_end() {
         report.copies.iter_mut().for_each(|copy| copy.generation = 0);
         assert_eq!(report.copies, vec![CopyReport::new("v2", Ready); copies as usize], "seed {seed}");
         assert_eq!(
-            (machine.copies.len(), machine.reloads, report.wants_pause),
+            (machine.copies.len(), machine.reloads, report.is_between_copies),
             (copies as usize, 0, false),
             "seed {seed}"
         );

@@ -82,19 +82,17 @@ fn host_that_has_fallen_back_on_another_image_serves_before_it_catches_up() {
 }
 
 #[test]
-fn candidate_that_cannot_overlap_is_tried_under_a_pause_and_undone_under_another() {
+fn candidate_that_cannot_overlap_stops_the_old_copy_and_is_undone_in_the_same_way() {
     let mut host = Host::serving(|it| it.profile.stop_first = true);
-    assert_eq!([host.order("v1", None, 7, trying()), host.finish()], ["prepare v1", ""]);
-    assert!(host.plan.report().wants_pause);
-    assert_eq!(host.order("v1", None, 7, Orders { may_stop: true, ..trying() }), "force 1");
+    assert_eq!([host.order("v1", None, 7, trying()), host.finish()], ["prepare v1", "force 1"]);
+    assert!(host.plan.report().is_between_copies);
     assert_eq!([host.end(1), host.ready(2), host.order("v1", None, 7, trying())], ["start 2 v1", "", ""]);
-    assert!(!host.plan.report().wants_pause);
+    assert!(!host.plan.report().is_between_copies);
 
-    assert_eq!(host.assign("v1", None, 7), "");
-    assert!(host.plan.report().wants_pause);
-    assert_eq!(host.order("v1", None, 7, Orders { may_stop: true, ..Orders::default() }), "force 2");
+    assert_eq!(host.assign("v1", None, 7), "force 2");
+    assert!(host.plan.report().is_between_copies);
     assert_eq!([host.end(2), host.ready(3)], ["first 3 v1", ""]);
-    assert!(!host.plan.report().wants_pause);
+    assert!(!host.plan.report().is_between_copies);
     assert_eq!(host.loads, [Cause::Start, Cause::Renewal(7)], "the old release keeps its variables");
 }
 
