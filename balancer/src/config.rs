@@ -198,7 +198,7 @@ impl Default for Limits {
             fields_max: balancer_http1::FIELDS_MAX,
             // Browsers expect about 100.
             streams_max: 128,
-            drain_grace: Duration::from_secs(10),
+            drain_grace: Duration::from_secs(30),
             gateway_failures: false,
         }
     }

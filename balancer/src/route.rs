@@ -196,6 +196,8 @@ pub struct Limits {
     pub response_timeout: Duration,
     /// Maximum time between two pieces of a body, in either direction.
     pub body_idle: Duration,
+    /// Maximum time for which a client may pause its download, while that harms no other client.
+    pub download_pause: Duration,
     /// Maximum idle time of an upgraded connection or an event stream.
     pub tunnel_idle: Duration,
     /// Maximum time from the end of the request head to the end of the response, over all attempts.
@@ -207,6 +209,7 @@ impl Default for Limits {
         Limits {
             response_timeout: Duration::from_secs(30),
             body_idle: Duration::from_secs(60),
+            download_pause: Duration::from_mins(15),
             tunnel_idle: Duration::from_secs(3600),
             total: None,
         }

@@ -22,10 +22,12 @@ async fn main() -> anyhow::Result<()> {
 async fn order(State((pay, http)): State<(Discovery, reqwest::Client)>, body: String) -> Result<String> {
     // A drain of the instance waits until `picked` is dropped, so keep it until the response is complete.
     let picked = pay.pick().await.map_err(|error| (StatusCode::SERVICE_UNAVAILABLE, error.to_string()))?;
-    let reply =
-        async { http.post(&picked.url).body(body).send().await?.error_for_status()?.text().await }.await;
-    if reply.as_ref().is_err_and(reqwest::Error::is_connect) {
-        picked.failed();
+    let response = http.post(&picked.url).body(body).send().await;
+    // A deploy of `pay` judges its new version by these results.
+    match &response {
+        Ok(response) => picked.responded(response.status().as_u16()),
+        Err(_) => picked.failed(),
     }
+    let reply = async { response?.error_for_status()?.text().await }.await;
     Ok(reply.map_err(|error| (StatusCode::BAD_GATEWAY, error.to_string()))?)
 }

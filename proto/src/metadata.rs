@@ -12,9 +12,11 @@ pub const HEALTH_REASON: &str = "flux.health-reason";
 pub const STATUS: &str = "flux.status";
 /// `true` if the instance has no lease, so that its TTL does not apply. Otherwise absent.
 pub const PERSISTENT: &str = "flux.persistent";
+/// `true` if the instance is unhealthy only because the reports of its TTL checks have ceased. Otherwise absent.
+pub const MISSED_TTL: &str = "flux.missed-ttl";
 
 /// All the read-only keys.
-pub const READ_ONLY: &[&str] = &[PROTOCOL, HEALTH, HEALTH_REASON, STATUS, PERSISTENT];
+pub const READ_ONLY: &[&str] = &[PROTOCOL, HEALTH, HEALTH_REASON, STATUS, PERSISTENT, MISSED_TTL];
 
 /// Returns whether `value` is one that the registry sets for [`PROTOCOL`].
 pub fn is_protocol(value: &str) -> bool {

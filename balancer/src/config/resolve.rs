@@ -35,6 +35,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
     let route_limits = route::Limits {
         response_timeout: span("responseTimeout", file.response_timeout, route_limits.response_timeout)?,
         body_idle: span("bodyIdleTimeout", file.body_idle_timeout, route_limits.body_idle)?,
+        download_pause: span("bodyIdleTimeout", file.body_idle_timeout, route_limits.download_pause)?,
         tunnel_idle: span("tunnelIdleTimeout", file.tunnel_idle_timeout, route_limits.tunnel_idle)?,
         total: None,
     };

@@ -100,8 +100,12 @@ impl Control {
             id: endpoint.id.to_string(),
             count: endpoint.cut_count(),
         });
+        let moving = self.state.endpoints_with_moving_bodies(now).map(|endpoint| Notice::MovingBody {
+            service: endpoint.service.to_string(),
+            id: endpoint.id.to_string(),
+        });
         self.participant.report(|report| {
-            report.set_notices(Topic::Drains, long_timeouts.chain(cuts));
+            report.set_notices(Topic::Drains, long_timeouts.chain(cuts).chain(moving));
             for (id, obstacle) in obstacles {
                 match obstacle {
                     Some(Obstacle::NotReady(cause, reason)) => report.not_ready(id, cause, reason),

@@ -20,7 +20,6 @@ impl Code {
     pub const INTERNAL: Code = Code(13);
     /// The client may try again.
     pub const UNAVAILABLE: Code = Code(14);
-    const DATA_LOSS: Code = Code(15);
     const UNAUTHENTICATED: Code = Code(16);
 
     /// Parses the value of `grpc-status`. Returns `None` unless gRPC defines it.
@@ -46,15 +45,7 @@ impl Code {
 
     /// Whether the code maps to a 5xx.
     pub fn is_server_error(self) -> bool {
-        matches!(
-            self,
-            Code::UNKNOWN
-                | Code::DEADLINE_EXCEEDED
-                | Code::UNIMPLEMENTED
-                | Code::INTERNAL
-                | Code::UNAVAILABLE
-                | Code::DATA_LOSS
-        )
+        flux_records::observations::is_grpc_server_error(self.0)
     }
 
     /// Follows gRPC's "HTTP to gRPC Status Code Mapping".

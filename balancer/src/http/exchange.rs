@@ -52,6 +52,7 @@ mod ending;
 mod hold;
 mod observe;
 mod other_version;
+mod progress;
 mod repeat;
 mod streams;
 mod upgrade;
@@ -471,6 +472,9 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         let limits = self.context.limits();
         // Many gRPC servers send the response head only with the first message, which may take a long time.
         let is_grpc = self.downstream.is_grpc();
+        if self.upload.is_active(upstream) {
+            self.note_moving_body(self.upload.last_progress, false);
+        }
         if self.upload.is_blocked_on_client() {
             ready!(self.poll_upload_idle(cx, if is_grpc { limits.tunnel_idle } else { limits.body_idle }));
             if grpc::is_web_call(&self.downstream.request().fields) {
@@ -644,9 +648,14 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         let is_stream = self.is_stream();
         let timeout =
             if is_stream && download.awaiting_upstream { limits.tunnel_idle } else { limits.body_idle };
-        let idle_at = download.last_progress.max(self.upload.last_progress) + timeout;
+        let moved_at = download.last_progress.max(self.upload.last_progress);
+        self.note_moving_body(moved_at, true);
+        let idle_at = moved_at + timeout;
         let at = self.context.clamp_to_deadline(idle_at);
         ready!(self.downstream.timer().poll(cx, at));
+        if !is_stream && !download.awaiting_upstream {
+            ready!(self.poll_paused_download(cx, moved_at));
+        }
         if self.awaits_endpoint(download) && !is_stream {
             if at == idle_at {
                 self.context.metrics.report_failure(Failure::Timeout);

@@ -144,6 +144,14 @@ fn name_client(fields: &mut Fields, address: &str, scheme: &str) {
     fields.push(REAL_IP.as_bytes(), address.as_bytes());
 }
 
+/// Returns the port that the client has asked for with `scheme`. That of the listener would be wrong behind NAT or a proxy.
+pub fn public_port<'a>(request: &'a Request, scheme: &str) -> &'a [u8] {
+    let host = request.fields.all(Name::XForwardedHost).flat_map(list_items).next().or(request.host());
+    let port = host.and_then(|host| Some(&host[host.iter().rposition(|&b| b == b':')? + 1..]));
+    let port = port.filter(|port| !port.is_empty() && port.iter().all(u8::is_ascii_digit));
+    port.unwrap_or(if scheme == "https" { b"443" } else { b"80" })
+}
+
 /// Whether `name` is a forwarding header or the `clientIpHeader`.
 fn describes_client(trusted: &TrustedProxies, name: &[u8]) -> bool {
     is_forwarding_header(name) || is_spelling_of(name, &trusted.header)

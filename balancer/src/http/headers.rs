@@ -75,6 +75,8 @@ pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mu
     let drops = |name: &[u8]| edits.is_some_and(|edits| edits.drops_any_spelling(name));
     let nominated = Nominated::by(&request.fields);
     let (mut named_host, mut named_proto) = (drops(b"x-forwarded-host"), drops(b"x-forwarded-proto"));
+    // The client's port need not fit a host or a scheme that the route sets.
+    let mut named_port = named_host || named_proto || drops(b"x-forwarded-port");
     let mut has_te = false;
     for f in request.fields.iter() {
         match f.name {
@@ -88,6 +90,7 @@ pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mu
             _ if drops(f.text) => continue,
             Name::XForwardedHost => named_host = true,
             Name::XForwardedProto => named_proto = true,
+            _ if f.text.eq_ignore_ascii_case(b"x-forwarded-port") => named_port = true,
             _ if nominated.has(f.text) && !forwarded::is_forwarding_header(f.text) => continue,
             Name::Other if parts.span.is_some() && span::is_trace_header(f.text) => continue,
             _ => {}
@@ -121,6 +124,9 @@ pub fn to_upstream(request: &Request, parts: &UpstreamRequestParts<'_>, out: &mu
     }
     if !named_proto {
         out.add(b"x-forwarded-proto", parts.scheme.as_bytes());
+    }
+    if !named_port {
+        out.add(b"x-forwarded-port", forwarded::public_port(request, parts.scheme));
     }
     out.add(b"x-request-id", parts.id.as_bytes());
     out.add_lines(parts.edits.added_lines());

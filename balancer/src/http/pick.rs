@@ -207,13 +207,12 @@ pub fn being_checked(context: &RequestContext) -> Option<InFlight> {
     checked.find_map(|entry| entry.endpoint.try_begin(route.load_balancing.requests_max))
 }
 
-/// Whether `endpoint` is a supervisor's copy that the latest table takes to be running.
-pub fn is_running_copy(context: &RequestContext, endpoint: &Endpoint) -> bool {
+/// Returns whether the latest table takes `endpoint` to be running, or `None` if it is not a supervisor's copy.
+pub fn copy_runs(context: &RequestContext, endpoint: &Endpoint) -> Option<bool> {
     let latest = context.worker.table.latest();
-    let Some(pool) = latest.table.services.get(&endpoint.service) else { return false };
-    pool.index_of(endpoint.id_hash).map(|index| &pool.entries()[index]).is_some_and(|entry| {
-        entry.is_supervised && matches!(entry.health, HealthStatus::Up | HealthStatus::Unproven)
-    })
+    let pool = latest.table.services.get(&endpoint.service)?;
+    let entry = &pool.entries()[pool.index_of(endpoint.id_hash)?];
+    entry.is_supervised.then_some(matches!(entry.health, HealthStatus::Up | HealthStatus::Unproven))
 }
 
 /// Whether the route has an endpoint that speaks HTTP/1.

@@ -185,6 +185,10 @@ impl UpstreamSelector {
             context.metrics.count_failure(false);
             context.metrics.hold_against_endpoint();
         }
+        // The copy was tried only as a last resort, and its successor has not come in time.
+        if fault == Fault::Connect && pick::copy_runs(context, endpoint) == Some(false) {
+            return unavailable(context, Reason::NoEndpoint, NO_BACKEND);
+        }
         context.set_reason(fault.reason());
         let (status, summary) = match fault {
             Fault::Timeout => (StatusCode::GATEWAY_TIMEOUT, "Gateway timeout"),
@@ -268,7 +272,7 @@ impl UpstreamSelector {
     fn awaited_service(&mut self, context: &RequestContext, endpoint: &Endpoint) -> Option<Arc<str>> {
         self.paused_target(context, true).or_else(|| {
             let may_have_crashed =
-                self.crash_checks < CRASH_CHECKS_MAX && pick::is_running_copy(context, endpoint);
+                self.crash_checks < CRASH_CHECKS_MAX && pick::copy_runs(context, endpoint) == Some(true);
             self.crash_checks += u8::from(may_have_crashed);
             may_have_crashed.then(|| endpoint.service.clone())
         })

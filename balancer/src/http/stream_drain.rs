@@ -79,6 +79,8 @@ impl StreamKind {
 pub struct StreamDrain {
     /// The owner of a TCP connection keeps this current.
     pub kind: StreamKind,
+    /// When its response has last moved. The owner of a response keeps this current.
+    pub moved_at: Instant,
     timer: Deadline,
     opened: Instant,
     /// Once a stream is closing, it does not reopen if its endpoint returns to service.
@@ -88,7 +90,8 @@ pub struct StreamDrain {
 impl StreamDrain {
     /// Creates the timer of a stream that opens now.
     pub fn new(context: &RequestContext, kind: StreamKind) -> StreamDrain {
-        StreamDrain { kind, timer: context.worker.deadlines.add(), opened: clock::now(), closing_since: None }
+        let (timer, opened) = (context.worker.deadlines.add(), clock::now());
+        StreamDrain { kind, moved_at: opened, timer, opened, closing_since: None }
     }
 
     /// Returns the current phase, and arranges for the task to be woken for the next one.
@@ -134,6 +137,10 @@ impl StreamDrain {
         let reconnect_after = latest.table.routes.reconnect_after();
         let deadline = match self.kind {
             StreamKind::PendingCall => endpoint.deadline().of_pending(context.limits().response_timeout),
+            StreamKind::Answer => {
+                let moved = draining.map(|since| self.moved_at.saturating_duration_since(since));
+                endpoint.deadline().of_moving(moved.unwrap_or_default())
+            }
             _ => endpoint.deadline().duration(),
         };
         let at_limit = draining.map(|since| since + deadline);

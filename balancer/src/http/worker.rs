@@ -1,6 +1,6 @@
 //! The state that requests share: [`Shared`] between all worker threads, and [`Worker`] within one thread.
 
-use std::cell::{Cell, RefCell, RefMut};
+use std::cell::{Cell, OnceCell, RefCell, RefMut};
 use std::collections::HashMap;
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use balancer_http1::{Request, Response};
 use foldhash::fast::RandomState;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tracing::warn;
@@ -139,6 +139,8 @@ pub struct Worker {
     pub automatic: Arc<Automatic>,
     /// The access log and the tracer, if either is enabled.
     pub telemetry: Option<Telemetry>,
+    /// The permits of the client connections that it may still accept, and how many it has in all.
+    pub connections: OnceCell<(Arc<Semaphore>, usize)>,
     /// Connections to endpoints.
     pub upstreams: ConnectionPool,
     /// The endpoints that are down or draining.
@@ -207,6 +209,7 @@ impl Worker {
             automatic: shared.automatic.clone(),
             telemetry: Telemetry::new(shared.access.as_ref().map(LogHandle::buffer), shared.tracer.clone()),
             upstreams: ConnectionPool::new(&shared.limits, buffers.clone(), write_batch.clone()),
+            connections: OnceCell::new(),
             endpoints: EndpointMonitor::default(),
             stream_paths: StreamPaths::default(),
             table_changes: watch::Sender::new(Weak::new()),
@@ -233,6 +236,11 @@ impl Worker {
     /// Returns the currently configured body idle timeout for responses to which no route's timeout applies.
     pub fn body_idle_timeout(&self) -> Duration {
         self.table.latest().table.routes.limits().body_idle
+    }
+
+    /// Whether more than half of its client connections are in use.
+    pub fn is_short_of_connections(&self) -> bool {
+        self.connections.get().is_some_and(|(free, all)| free.available_permits() < all / 2)
     }
 
     /// Returns the retry budget of `route`. Each route has its own, so a failing route cannot exhaust another's.

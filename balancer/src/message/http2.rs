@@ -101,6 +101,7 @@ impl Http2Fields {
             b"date" | b"Date" => header::DATE,
             b"user-agent" => header::USER_AGENT,
             b"x-forwarded-for" => const { HeaderName::from_static("x-forwarded-for") },
+            b"x-forwarded-port" => const { HeaderName::from_static("x-forwarded-port") },
             b"x-forwarded-host" => const { HeaderName::from_static("x-forwarded-host") },
             b"x-forwarded-proto" => const { HeaderName::from_static("x-forwarded-proto") },
             b"grpc-accept-encoding" => const { HeaderName::from_static("grpc-accept-encoding") },

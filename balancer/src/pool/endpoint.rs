@@ -89,6 +89,8 @@ struct Details {
     held_drain: Option<Box<HeldDrain>>,
     /// The number of requests that its drain has cut.
     cut: u32,
+    /// When a body has last moved during its drain.
+    body_moved_at: Option<Instant>,
     /// The time that its slowest recent response took, and when that is forgotten.
     slowest: Option<(Duration, Instant)>,
 }
@@ -235,10 +237,22 @@ impl Endpoint {
         self.details().cut
     }
 
+    /// Notes that a body for which its drain waits has moved `at` that time.
+    pub fn note_moving_body(&self, at: Instant) {
+        if self.details().body_moved_at < Some(at) {
+            self.details_mut().body_moved_at = Some(at);
+        }
+    }
+
+    /// Whether such a body has moved within the default deadline.
+    pub fn has_moving_body(&self, now: Instant) -> bool {
+        self.details().body_moved_at.is_some_and(|at| now < at + DrainDeadline::default().duration())
+    }
+
     /// Forgets the last drain or pause, because the instance is or has just been in service.
     pub fn forget_drain(&self) {
         let mut details = self.details_mut();
-        (details.held_drain, details.cut) = (None, 0);
+        (details.held_drain, details.cut, details.body_moved_at) = (None, 0, None);
     }
 
     /// Sets the service's limit on requests in flight.

@@ -37,6 +37,7 @@ impl Defaults {
         let limits = Limits {
             response_timeout: spec.timeouts.response.unwrap_or(self.limits.response_timeout),
             body_idle: spec.timeouts.body_idle.unwrap_or(self.limits.body_idle),
+            download_pause: spec.timeouts.body_idle.unwrap_or(self.limits.download_pause),
             total: spec.timeouts.total.or(self.limits.total),
             ..self.limits.clone()
         };

@@ -40,7 +40,10 @@ pub async fn run(
     connections_max: usize,
     stop: &CancellationToken,
 ) {
-    let permits = Arc::new(Semaphore::new(connections_max));
+    let (permits, _) = worker
+        .connections
+        .get_or_init(|| (Arc::new(Semaphore::new(connections_max)), connections_max))
+        .clone();
     close_listeners(worker, listeners.refresh(), &permits);
     loop {
         let event = tokio::select! {

@@ -64,7 +64,7 @@ async fn restart_without_the_registry_keeps_the_routes_and_the_pool() {
     let dir = tempfile::tempdir().unwrap();
     let (s, key) = site(&format!("stateDir: {}", dir.path().display())).await;
     s.delete(&key).await;
-    let routes = || std::fs::read_to_string(dir.path().join("routes-balancer.json")).unwrap_or_default();
+    let routes = || std::fs::read_to_string(dir.path().join("endpoints-balancer.json")).unwrap_or_default();
     eventually("the routes are saved", async || {
         routes().contains("admin.test") && !routes().contains("shop.test")
     })

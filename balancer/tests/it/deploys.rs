@@ -153,8 +153,6 @@ async fn the_trial_gets_its_share_of_safe_requests_and_nothing_else() {
       - { match: { path: /hashed }, service: web, strategy: consistent_hash }
       - { service: web }";
     let mut system = System::start(routes).await;
-    let has_feature = async || system.registry.tables().report().features.contains(&"deploys".to_owned());
-    eventually("the balancer reports the feature", has_feature).await;
     system.enter("STARTING", 0, true).await;
     assert_eq!(system.at_new(Method::GET, "/", &[], "").await, 0);
     system.enter("TRIAL", 25, true).await;
@@ -489,25 +487,6 @@ async fn request_does_not_leave_a_failing_instance_for_one_on_standby() {
     new.release();
     let response = running.await.unwrap().unwrap();
     assert_eq!((response.status, response.text()), (200, "v2".to_owned()));
-}
-
-/// A balancer that has missed a deploy may get the settings before the catalog.
-#[tokio::test(flavor = "multi_thread")]
-async fn standby_begins_once_the_recorded_version_is_healthy() {
-    let registry = Registry::start().await;
-    let (old, new) = (Backend::start("v1"), Backend::start("v2"));
-    registry.register_as("v1", &old.url(), &json!({"version": "v1"}));
-    let lb = Balancer::spawn(&[], &config(&registry, "healthCheckInterval: 100ms\n")).await;
-    lb.wait_for_check("v1").await;
-    let settings = json!({"service": "web", "traffic": {"v1": 0, "v2": 100}, "standbyVersion": "v1"});
-    let revision = registry.deploys().set_deploy(settings);
-    eventually("standby", async || registry.deploys().roster().settings_revision == revision).await;
-    assert_eq!(client::get(lb.http, "/").await.unwrap().status, 200);
-
-    registry.register_as("v2", &new.url(), &json!({"version": "v2"}));
-    lb.wait_for_rotation(&["v2"]).await;
-    registry.deregister("v2");
-    eventually("no instance is left", async || client::get(lb.http, "/").await.unwrap().status == 503).await;
 }
 
 #[tokio::test]

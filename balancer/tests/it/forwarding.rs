@@ -23,6 +23,22 @@ async fn get_from(source: u8, lb: &Balancer, path: &str, headers: &[(&str, &str)
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn forwarded_port_is_the_one_that_the_client_has_asked_for() {
+    let (_registry, _backends, lb) = system_with(1, TRUSTED).await;
+    let cases = [
+        (STRANGER, &[("x-forwarded-port", "66")][..], "80"),
+        (STRANGER, &[("host", "[::1]:8080")], "8080"),
+        (STRANGER, &[("host", "[::1]")], "80"),
+        (PROXY, &[("x-forwarded-port", "66")], "66"),
+        (PROXY, &[("x-forwarded-proto", "https")], "443"),
+        (PROXY, &[("host", "inner:81"), ("x-forwarded-host", "shop.example:8443")], "8443"),
+    ];
+    for (source, headers, port) in cases {
+        assert_eq!(get_from(source, &lb, "/", headers).await.echoed("x-forwarded-port"), port, "{headers:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn only_trusted_proxies_can_name_the_client() {
     let (_registry, _backends, lb) = system_with(1, &format!("{TRUSTED}accessLog: stdout\n")).await;
     let claims = [

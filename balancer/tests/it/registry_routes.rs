@@ -273,8 +273,8 @@ async fn routes_survive_a_kill_while_the_registry_is_down() {
         std::fs::read_to_string(dir.path().join(file)).is_ok_and(|all| all.contains(text))
     };
     let is_saved =
-        async || has("routes-balancer.json", "shop.test") && has("endpoints-balancer.json", "web-1");
-    eventually("both files are saved", is_saved).await;
+        async || has("endpoints-balancer.json", "shop.test") && has("endpoints-balancer.json", "web-1");
+    eventually("the state is saved", is_saved).await;
 
     let System { registry, lb, config, backends: _backends, .. } = s;
     drop(lb);

@@ -12,7 +12,7 @@ x-flux: &flux
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
-  stop_grace_period: 30s
+  stop_grace_period: 60s
 
 # Repeats the image's check, which Podman's default image format drops.
 x-healthcheck: &healthcheck

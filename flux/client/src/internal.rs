@@ -88,6 +88,11 @@ pub async fn retire(
     (result, given.get())
 }
 
+/// Returns whether a balancer has a body that is still moving at the draining `instance`.
+pub async fn has_moving_body(client: &Client, instance: &Instance) -> bool {
+    crate::instances::registration::deadline::has_moving_body(&client.dispatcher, instance).await
+}
+
 /// Joins the roster as the balancer `name`. `directory` identifies its state directory.
 pub fn participate(client: &Client, name: &str, directory: Option<u32>) -> Participant {
     Participant::begin(Arc::clone(&client.dispatcher), name, "", directory)

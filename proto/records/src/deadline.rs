@@ -13,8 +13,8 @@ impl DrainDeadline {
     const DEFAULT: Duration = Duration::from_secs(30);
     /// A barrier waits no longer than this.
     const MAX: Duration = Duration::from_hours(24);
-    /// The longest deadline that follows from a response timeout.
-    const PENDING_MAX: Duration = Duration::from_mins(10);
+    /// The longest deadline that follows from a response timeout, or from a body that keeps moving.
+    pub const EXTENDED_MAX: Duration = Duration::from_mins(10);
 
     /// Reads the value of [`DEADLINE_KEY`]. One that is not a duration gives the longest deadline, which cuts the least.
     pub fn from_label(label: Option<&str>) -> DrainDeadline {
@@ -31,11 +31,16 @@ impl DrainDeadline {
         self.0.unwrap_or(Self::DEFAULT).min(Self::MAX)
     }
 
+    /// Returns the time of a request whose body has last moved `moved` after the start of the drain.
+    pub fn of_moving(self, moved: Duration) -> Duration {
+        self.of_pending(moved + Self::DEFAULT)
+    }
+
     /// Returns the time of a request that still awaits its response head, and has `response_timeout` for that.
     pub fn of_pending(self, response_timeout: Duration) -> Duration {
         match self.0 {
             Some(_) => self.duration(),
-            None => response_timeout.clamp(Self::DEFAULT, Self::PENDING_MAX),
+            None => response_timeout.clamp(Self::DEFAULT, Self::EXTENDED_MAX),
         }
     }
 }

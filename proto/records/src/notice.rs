@@ -50,6 +50,10 @@ pub enum Notice {
     ClosedPort { service: String, reason: String },
     /// The balancer forwards TCP connections to a service that is being deployed.
     TcpDeploy { service: String },
+    /// A caller that uses the SDK reports the results of its calls to a service.
+    JudgedCalls { service: String },
+    /// A body of a request or a response at the draining instance `id` is still moving.
+    MovingBody { service: String, id: String },
     /// A draining instance of a service still has requests, and a route lets them await their response for this long.
     ResponseTimeout { service: String, timeout_ms: u64 },
     /// The balancer has cut `count` calls, streams or busy TCP connections in the drain of the instance `id`.
@@ -92,7 +96,9 @@ pub enum Topic {
     ClosedPorts,
     /// [`Notice::TcpDeploy`].
     TcpDeploys,
-    /// [`Notice::ResponseTimeout`] and [`Notice::Cut`].
+    /// [`Notice::JudgedCalls`].
+    Callers,
+    /// [`Notice::ResponseTimeout`], [`Notice::MovingBody`] and [`Notice::Cut`].
     Drains,
     /// All notices about certificates and their keys.
     Certificates,
@@ -154,6 +160,8 @@ impl Notice {
             Notice::ClosedPort { service, .. } => key(Topic::ClosedPorts, "closedPort", service, ""),
             Notice::TcpDeploy { service } => key(Topic::TcpDeploys, "tcpDeploy", service, ""),
             Notice::ResponseTimeout { service, .. } => key(Topic::Drains, "responseTimeout", service, ""),
+            Notice::JudgedCalls { service } => key(Topic::Callers, "judgedCalls", service, ""),
+            Notice::MovingBody { service, id } => key(Topic::Drains, "movingBody", service, id),
             Notice::Cut { service, id, .. } => key(Topic::Drains, "cut", service, id),
             Notice::SealKeys { .. } => key(Topic::Certificates, "sealKeys", "", ""),
             Notice::UnusedCertificate { id } => key(Topic::Certificates, "unusedCertificate", "", id),

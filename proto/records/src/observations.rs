@@ -56,3 +56,9 @@ impl AddAssign for Observations {
         self.cut = self.cut.saturating_add(other.cut);
     }
 }
+
+/// Returns whether a gRPC status maps to a 5xx: `UNKNOWN`, `DEADLINE_EXCEEDED`, `UNIMPLEMENTED`, `INTERNAL`, `UNAVAILABLE` or
+/// `DATA_LOSS`.
+pub fn is_grpc_server_error(code: u8) -> bool {
+    matches!(code, 2 | 4 | 12..=15)
+}

@@ -3035,6 +3035,10 @@ pub struct BarrierResponse {
     /// In a drain, the IP addresses of the balancers that have not applied it, including the stopped ones.
     #[prost(string, repeated, tag = "9")]
     pub unaware: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// In a confirmed drain of a service without `min_drain_ms`, the seconds for which its recent clients of DNS, Consul or
+    /// Eureka may have cached the instance.
+    #[prost(uint32, tag = "10")]
+    pub cache_time_s: u32,
 }
 /// Nested message and enum types in `BarrierResponse`.
 pub mod barrier_response {

@@ -3262,6 +3262,9 @@ impl serde::Serialize for BarrierResponse {
         if !self.unaware.is_empty() {
             len += 1;
         }
+        if self.cache_time_s != 0 {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.BarrierResponse", len)?;
         if let Some(v) = self.header.as_ref() {
             struct_ser.serialize_field("header", v)?;
@@ -3292,6 +3295,9 @@ impl serde::Serialize for BarrierResponse {
         if !self.unaware.is_empty() {
             struct_ser.serialize_field("unaware", &self.unaware)?;
         }
+        if self.cache_time_s != 0 {
+            struct_ser.serialize_field("cacheTimeS", &self.cache_time_s)?;
+        }
         struct_ser.end()
     }
 }
@@ -3312,6 +3318,8 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
             "min_drain_left_s",
             "minDrainLeftS",
             "unaware",
+            "cache_time_s",
+            "cacheTimeS",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -3325,6 +3333,7 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
             Budget,
             MinDrainLeftS,
             Unaware,
+            CacheTimeS,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -3356,6 +3365,7 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
                             "budget" => Ok(GeneratedField::Budget),
                             "minDrainLeftS" | "min_drain_left_s" => Ok(GeneratedField::MinDrainLeftS),
                             "unaware" => Ok(GeneratedField::Unaware),
+                            "cacheTimeS" | "cache_time_s" => Ok(GeneratedField::CacheTimeS),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -3384,6 +3394,7 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
                 let mut budget__ = None;
                 let mut min_drain_left_s__ = None;
                 let mut unaware__ = None;
+                let mut cache_time_s__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Header => {
@@ -3444,6 +3455,14 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
                             }
                             unaware__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::CacheTimeS => {
+                            if cache_time_s__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("cacheTimeS"));
+                            }
+                            cache_time_s__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -3459,6 +3478,7 @@ impl<'de> serde::Deserialize<'de> for BarrierResponse {
                     budget: budget__,
                     min_drain_left_s: min_drain_left_s__.unwrap_or_default(),
                     unaware: unaware__.unwrap_or_default(),
+                    cache_time_s: cache_time_s__.unwrap_or_default(),
                 })
             }
         }

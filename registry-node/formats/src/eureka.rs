@@ -58,6 +58,10 @@ pub(crate) mod key {
 /// Eureka's default interval between heartbeats, in seconds.
 const RENEWAL_INTERVAL_DEFAULT: u32 = 30;
 
+/// Ends Spring's default id of an instance with `server.port=0`. All such instances of a host would share it, so a
+/// registration gets its real port there.
+pub const RANDOM_PORT_SUFFIX: &str = ":0";
+
 /// The status of an instance. The variants are in alphabetical order, which is their order in the hash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum InstanceStatus {
@@ -111,6 +115,17 @@ pub fn instance_id(app: &str, id: &str) -> Result<InstanceId, Invalid> {
         return Err(Invalid::new("instanceId", why));
     }
     InstanceId::new(full).map_err(|invalid| Invalid::new("instanceId", invalid.why))
+}
+
+/// Returns the application in a result of [`instance_id`].
+pub fn application_of(id: &InstanceId) -> Option<String> {
+    Some(id.as_str().split(':').nth(1)?.replace("%3A", ":").replace("%25", "%"))
+}
+
+/// Returns whether the client of `spec` may know it by `id`, which is an id of the catalog.
+pub fn may_be_known_as(spec: &Spec, id: &InstanceId) -> bool {
+    let stem = id.as_str().strip_suffix(RANDOM_PORT_SUFFIX);
+    spec.id == *id || stem.is_some_and(|stem| spec.id.as_str() == format!("{stem}:{}", spec.port))
 }
 
 fn eureka(spec: &Spec) -> Option<&Foreign> {

@@ -4,7 +4,7 @@
 
 /** @type {Map<string | undefined, string>} */
 const PROTOCOLS = new Map([["consul", "Consul"], ["eureka", "Eureka"]]);
-const READ_ONLY = ["flux.protocol", "flux.health", "flux.health-reason", "flux.status", "flux.persistent"];
+const READ_ONLY = ["flux.protocol", "flux.health", "flux.health-reason", "flux.status", "flux.persistent", "flux.missed-ttl"];
 
 /**
  * Returns the API that registered the instance and the state of its checks, or undefined for a native instance.

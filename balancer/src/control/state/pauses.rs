@@ -2,10 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::State;
 use crate::pause::Mode;
+use crate::pool::Endpoint;
 use crate::route::Selector;
 
 impl State {
@@ -28,6 +29,11 @@ impl State {
     /// Returns the services that still have requests at instances that get no new ones.
     pub fn draining_services(&self) -> BTreeSet<&Arc<str>> {
         self.obstacles.busy().map(|endpoint| &endpoint.service).collect()
+    }
+
+    /// Iterates over the draining endpoints at which a body is still moving.
+    pub fn endpoints_with_moving_bodies(&self, now: Instant) -> impl Iterator<Item = &Arc<Endpoint>> {
+        self.obstacles.busy().filter(move |endpoint| endpoint.has_moving_body(now))
     }
 
     /// Returns the longest drain deadline of the instances that have requests.

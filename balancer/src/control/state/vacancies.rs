@@ -73,6 +73,13 @@ impl State {
         self.update_wait(service);
     }
 
+    /// Applies a new registration. Nothing is gained by waiting for a successor that an operator keeps out of rotation.
+    pub(super) fn note_successor(&mut self, record: &Record) {
+        if record.intent != InstanceStatus::Serve && !record.is_being_replaced() {
+            self.end_vacancies(&record.service, |vacancy| takes_place_of(record, &vacancy.record));
+        }
+    }
+
     /// Applies the removal of `member`.
     pub(super) fn note_removal(&mut self, member: &EndpointState, now: Instant) {
         if member.was_serving && member.record.intent == InstanceStatus::Serve {

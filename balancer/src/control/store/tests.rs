@@ -90,7 +90,11 @@ fn assert_read_whole(released: &str) {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("endpoints-balancer.json"), released).unwrap();
     let loaded = Store::open(dir.path(), "balancer").load().unwrap().expect("a known version");
-    let expected: serde_json::Value = serde_json::from_str(released).unwrap();
+    let mut expected: serde_json::Value = serde_json::from_str(released).unwrap();
+    // The position of the catalog now stands for those of the other feeds.
+    if let Some(following) = expected.get_mut("following").and_then(|it| it.as_object_mut()) {
+        following.retain(|key, _| ["cluster", "members", "catalog"].contains(&key.as_str()));
+    }
     let lists = ["records", "internal_records"].iter().filter_map(|list| expected[list].as_array());
     let records: Vec<_> = lists.flatten().collect();
     assert_eq!((Some(loaded.revision), loaded.records.len()), (expected["revision"].as_u64(), records.len()));
@@ -174,5 +178,5 @@ fn new_and_existing_files_are_private() {
     old.set_permissions(Permissions::from_mode(0o644)).unwrap();
     Store::open(dir.path(), "lb");
     let files = std::fs::read_dir(dir.path()).unwrap().map(|file| file.unwrap().metadata().unwrap());
-    assert_eq!(Vec::from_iter(files.map(|file| file.permissions().mode() & 0o777)), [0o600; 2]);
+    assert_eq!(Vec::from_iter(files.map(|file| file.permissions().mode() & 0o777)), [0o600]);
 }

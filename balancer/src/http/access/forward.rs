@@ -12,7 +12,7 @@ use crate::attempts::Role;
 use crate::http::context::RequestContext;
 use crate::http::deploy::{DeployState, classify, has_old_version};
 use crate::http::downstream::Downstream;
-use crate::http::forwarded::{is_forwarding_header, is_spelling_of};
+use crate::http::forwarded::{is_forwarding_header, is_spelling_of, public_port};
 use crate::http::headers;
 use crate::http::local_reply::{LocalReply, ReplyKind};
 use crate::http::location;
@@ -117,6 +117,7 @@ fn question(auth: &ForwardAuth, request: &Request, client: &ClientInfo<'_>, id: 
     fields.push(b"x-forwarded-method", request.method.as_str().as_bytes());
     fields.push(b"x-forwarded-proto", client.scheme.as_bytes());
     fields.push(b"x-forwarded-host", request.host().unwrap_or_default());
+    fields.push(b"x-forwarded-port", public_port(request, client.scheme));
     fields.push(b"x-forwarded-uri", uri.as_bytes());
     fields.push(b"x-forwarded-for", client.address.as_bytes());
     fields.push(b"x-real-ip", client.address.as_bytes());

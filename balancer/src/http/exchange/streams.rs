@@ -63,6 +63,7 @@ impl<D: Downstream> Exchange<'_, D> {
             download.fails_on_close = self.context.worker.endpoints.has_given_up_drain(endpoint.key);
         }
         let Some(closer) = &mut download.closer else { return Ok(()) };
+        closer.drain.moved_at = download.last_progress;
         match closer.drain.phase(cx, &self.context) {
             Phase::Open => {}
             Phase::Closing if closer.can_close() => closer.is_closing = true,

@@ -91,6 +91,7 @@ fn request_gets_forwarding_headers() {
             x-forwarded-for: 10.0.0.9
             x-forwarded-host: shop.example
             x-forwarded-proto: http
+            x-forwarded-port: 80
             x-request-id: fresh"#]],
     );
 }
@@ -110,6 +111,7 @@ fn header_set_by_route_has_no_duplicate() {
         x-forwarded-for: 10.0.0.9
         x-forwarded-host: a
         x-forwarded-proto: http
+        x-forwarded-port: 80
         x-request-id: fresh
         x-user: ours
         x_group: ours"#]]
@@ -188,6 +190,7 @@ fn websocket_upgrade_is_forwarded_but_h2c_is_not() {
             x-forwarded-for: 10.0.0.9
             x-forwarded-host: a
             x-forwarded-proto: http
+            x-forwarded-port: 80
             x-request-id: a
             connection: upgrade
             upgrade: websocket"#]],
@@ -204,6 +207,7 @@ fn websocket_upgrade_is_forwarded_but_h2c_is_not() {
             x-forwarded-for: 10.0.0.9
             x-forwarded-host: a
             x-forwarded-proto: http
+            x-forwarded-port: 80
             x-request-id: a"#]],
     );
 }

@@ -6,25 +6,35 @@ mod changes;
 mod check;
 mod choice;
 mod health;
+mod hold;
 mod pool;
+mod results;
 mod task;
 
 use std::ops::Deref;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use flux_records::{Notice, Table};
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
 
 pub use self::changes::{Changes, Target};
 use self::pool::Pool;
+pub(crate) use self::results::CallResult;
 use crate::{Client, Error, Instance, Participant};
+
+/// How often a pick that is held looks whether it may still wait.
+const HOLD_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The instances of one service that may be called now. Created by [`Client::discover`]. Create one for each service, and
 /// clone it.
 ///
-/// It follows the instances' statuses, weights and traffic shares, and makes health checks. A deploy's new version gets
-/// calls once it is recorded, and a version on standby gets none. While the registry is down, the last known instances
+/// It follows the instances' statuses, weights and traffic shares and the service's pauses, and makes health checks. A
+/// deploy's new version gets its share of the calls if you [report their results](Picked::responded), and otherwise gets
+/// none until it is recorded. A version on standby gets none. While the registry is down, the last known instances
 /// stay in use. So do healthy instances whose leases have expired, for up to an hour, while they outnumber the healthy
 /// registered ones. One that expires alone must be a supervisor's copy on an automatic port. They lose their tags, because
 /// a former primary still passes its health check.
@@ -54,6 +64,7 @@ struct Shared {
 pub struct Picked {
     discovery: Discovery,
     instance: Arc<Instance>,
+    began: Instant,
 }
 
 impl Client {
@@ -75,6 +86,7 @@ impl Client {
     /// If called outside a Tokio runtime.
     pub fn discover(&self, service: &str) -> Discovery {
         let participant = self.participate(&self.dispatcher.name, Some(service));
+        participant.report(|report| report.follow_table(Table::Pauses));
         let feed = participant.feed(false);
         let shared = Arc::new(Shared {
             service: service.to_owned(),
@@ -90,7 +102,8 @@ impl Client {
 
 impl Discovery {
     /// Picks the instance for one request: first a version by its share, then the less busy of two instances drawn by
-    /// weight. If there is none, it waits for the client's [call timeout](crate::Builder::call_timeout).
+    /// weight. It waits while the service is paused or its next copy is coming, as a balancer's request does. If there is
+    /// no instance then, it waits for the client's [call timeout](crate::Builder::call_timeout).
     ///
     /// # Errors
     ///
@@ -117,8 +130,9 @@ impl Discovery {
     }
 
     fn try_pick(&self) -> Option<Picked> {
-        let instance = self.shared.pool().pick(Instant::now())?;
-        Some(Picked { discovery: self.clone(), instance })
+        let began = Instant::now();
+        let instance = self.shared.pool().pick(began)?;
+        Some(Picked { discovery: self.clone(), instance, began })
     }
 
     /// Waits for an instance, with no timeout.
@@ -133,10 +147,35 @@ impl Discovery {
         }
     }
 
-    /// Awaits `work` for the client's call timeout.
+    /// Awaits `work` while picks are held, and then for the client's call timeout. A stopped service has no time.
     pub(crate) async fn within_timeout<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        let dispatcher = &self.shared.participant.dispatcher;
-        dispatcher.within(dispatcher.limit, work).await
+        let (dispatcher, began, mut work) = (&self.shared.participant.dispatcher, Instant::now(), pin!(work));
+        let is_held = || self.shared.pool().holds(began, Instant::now());
+        loop {
+            while is_held() {
+                if let Ok(done) = timeout(HOLD_CHECK_INTERVAL, &mut work).await {
+                    return Some(done);
+                }
+            }
+            if self.shared.pool().hold.is_stopped() {
+                return None;
+            }
+            let done = dispatcher.within(dispatcher.limit, &mut work).await;
+            if done.is_some() || !is_held() {
+                return done;
+            }
+        }
+    }
+
+    /// Declares that the results of the calls are reported, so that they follow the shares of a deploy.
+    pub(crate) fn expect_results(&self) {
+        let (shared, now) = (&self.shared, Instant::now());
+        let mut pool = shared.pool();
+        if pool.expect_results(now) {
+            let notice = Notice::JudgedCalls { service: shared.service.clone() };
+            shared.participant.report(|report| report.add_notice(notice));
+            shared.publish(&mut pool, now);
+        }
     }
 
     /// Explains why there is no instance to pick.
@@ -164,16 +203,32 @@ impl Shared {
         if pool.review(now) {
             self.changed.send_replace(());
         }
-        self.participant.report(|report| pool.report(report));
+        self.participant.report(|report| pool.report(&self.service, report));
     }
 }
 
 impl Picked {
+    /// Reports the HTTP status of the response. With another protocol, give 200 for a success and 500 for a failure of the
+    /// instance. Deploys judge the new version by these results, and roll it back if it is worse.
+    pub fn responded(&self, status: u16) {
+        self.discovery.expect_results();
+        self.count(CallResult::of_http(status), self.elapsed());
+    }
+
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.began.elapsed()
+    }
+
+    pub(crate) fn count(&self, result: CallResult, latency: Duration) {
+        self.discovery.shared.pool().count(&self.instance, result, Some(latency));
+    }
+
     /// Reports that the connection failed or timed out. The other instances are preferred until this one passes a health
     /// check. Without this call, the next routine check finds the fault, within about 5 s.
     pub fn failed(&self) {
         let shared = &self.discovery.shared;
         let mut pool = shared.pool();
+        pool.count(&self.instance, CallResult::Failed, None);
         pool.doubt(&self.instance.id);
         shared.publish(&mut pool, Instant::now());
     }
@@ -192,7 +247,7 @@ impl Drop for Picked {
         let shared = &self.discovery.shared;
         let mut pool = shared.pool();
         if pool.finish(&self.instance.id, Instant::now()) {
-            shared.participant.report(|report| pool.report(report));
+            shared.participant.report(|report| pool.report(&shared.service, report));
         }
     }
 }

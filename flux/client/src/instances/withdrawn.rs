@@ -6,8 +6,10 @@ use crate::{Change, Client, EventKind, Status};
 /// Takes ids with their incarnations, and returns those that the registry's history shows to have been drained or
 /// deregistered. A reset does not tell them from instances that have expired. It waits while the registry is unavailable.
 pub async fn withdrawn(client: Client, ids: Vec<(String, u64)>) -> Vec<String> {
-    let is_withdrawal =
-        |change: &Change| change.kind == EventKind::Delete || change.instance.status != Status::Up;
+    let is_withdrawal = |change: &Change| {
+        change.kind == EventKind::Delete
+            || change.instance.status != Status::Up && !change.instance.has_missed_ttl()
+    };
     let mut found = Vec::new();
     for (id, incarnation) in ids {
         let mut failures = 0;

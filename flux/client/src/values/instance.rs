@@ -182,6 +182,11 @@ impl Instance {
         self.metadata.get(metadata::PROTOCOL).map(String::as_str).filter(|name| metadata::is_protocol(name))
     }
 
+    /// Returns whether it is unhealthy only because the reports of its TTL checks have ceased.
+    pub(crate) fn has_missed_ttl(&self) -> bool {
+        self.read_only(metadata::MISSED_TTL).is_some()
+    }
+
     /// Returns whether the status is [`Status::Draining`] only because a Consul or Eureka check is critical. Such an
     /// instance is up again as soon as the check passes.
     pub fn is_unhealthy(&self) -> bool {

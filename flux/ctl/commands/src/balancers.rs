@@ -26,7 +26,7 @@ pub struct Balancers {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Remove a balancer that is gone for good, so that nothing waits for it and no old copy is kept for it. Its host
+    /// Remove a balancer that is gone for good, so that nothing waits for it. Its host
     /// loses that role until a balancer starts there again.
     Remove {
         /// The balancer's id, or its name if only one has it.

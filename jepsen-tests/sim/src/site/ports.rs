@@ -64,7 +64,10 @@ impl Ports {
     /// Returns the address at which a connection from `client` to `address` arrives.
     pub fn destination(&self, client: IpAddr, address: &str) -> String {
         let route = self.bound().relays.get(address).map(|route| route.borrow().clone());
-        route.filter(|it| it.clients.contains(&client)).map_or(address.to_owned(), |it| it.target.to_string())
+        match route.filter(|route| route.clients.contains(&client)).zip(address.rsplit_once(':')) {
+            Some((route, (host, _))) => format!("{host}:{}", route.target.port()),
+            None => address.to_owned(),
+        }
     }
 
     /// Returns the socket that accepts a connection from `client` to `address`.

@@ -107,21 +107,21 @@ fn check_recorded(site: &Site, copy: &Rc<ServiceCopy>) {
 
 /// Returns whether a drain that has just ended may have found `proxy` lost or stopped.
 fn is_passed_over(site: &Site, proxy: &Proxy) -> bool {
-    let now = Instant::now();
-    note_absence(site, proxy);
-    proxy.faults.reaches(now) && proxy.absent_at.get().is_some_and(|at| now < at + REACTION_TIME)
+    note_stop(site, proxy);
+    // Its last acknowledgement may have come a second before its fault.
+    proxy.faults.has_lasted(LOST_TIME - Duration::from_secs(2))
+        || proxy.stopped_at.get().is_some_and(|at| at.elapsed() < REACTION_TIME)
 }
 
-fn note_absence(site: &Site, proxy: &Proxy) {
-    let is_absent = |phase: &Phase| matches!(phase, Phase::Lost | Phase::Stopped);
-    if !site.checker.is_looking() || recorded_phases(site, proxy).iter().any(is_absent) {
-        proxy.absent_at.set(Some(Instant::now()));
+fn note_stop(site: &Site, proxy: &Proxy) {
+    if recorded_phases(site, proxy).contains(&Phase::Stopped) {
+        proxy.stopped_at.set(Some(Instant::now()));
     }
 }
 
-/// Whole: a balancer's view is a state that the registry had. It also notes whether the balancer is absent.
+/// Whole: a balancer's view is a state that the registry had. It also notes whether the balancer is stopped.
 pub fn check_view(site: &Site, proxy: &Proxy) {
-    note_absence(site, proxy);
+    note_stop(site, proxy);
     let Some(table) = proxy.serving().map(|balancer| balancer.table()) else { return };
     let (revision, settings) = (table.revision, table.settings_revision);
     if revision > 0 && settings > 0 && site.checker.is_looking() && !site.checker.has_had(revision, settings)

@@ -163,8 +163,8 @@ pub struct Proxy {
     pub faults: Disturbance,
     /// Whether it is cut off from the registry while it runs.
     pub is_cut_off: Cell<bool>,
-    /// When the roster has last had it as lost or stopped.
-    pub absent_at: Cell<Option<Instant>>,
+    /// When the roster has last had it as stopped.
+    pub stopped_at: Cell<Option<Instant>>,
     pub process: RefCell<Option<(Rc<Embedded>, Signals)>>,
 }
 
@@ -173,14 +173,24 @@ pub struct Proxy {
 pub struct Disturbance {
     active: Cell<u32>,
     ended: Cell<Option<Instant>>,
+    /// The start of the latest series of faults, each of which has begun while the one before could still have an effect.
+    began: Cell<Option<Instant>>,
 }
 
 impl Disturbance {
     pub async fn during(&self, fault: impl Future<Output = ()>) {
+        if !self.reaches(Instant::now()) {
+            self.began.set(Some(Instant::now()));
+        }
         self.active.update(|count| count + 1);
         fault.await;
         self.active.update(|count| count - 1);
         self.ended.set(Some(Instant::now()));
+    }
+
+    /// Returns whether faults may have had an effect throughout the last `time`.
+    pub fn has_lasted(&self, time: Duration) -> bool {
+        self.reaches(Instant::now()) && self.began.get().is_some_and(|began| began.elapsed() >= time)
     }
 
     /// Returns whether a fault may have had an effect at any time from `since` on.
@@ -228,7 +238,7 @@ impl Site {
             party: Party(number),
             faults: Disturbance::default(),
             is_cut_off: false.into(),
-            absent_at: None.into(),
+            stopped_at: None.into(),
             process: None.into(),
         };
         Rc::new(Site {

@@ -22,6 +22,7 @@ pub async fn run(site: Rc<Site>, unit: Rc<Unit>, token: String) {
         (is_worker, " --port none"),
         (!is_worker, " --replace-hung 10s"),
         (stops_first, " --stop-first"),
+        (stops_first && !is_worker, " --wait-time 90s"),
         (unit.service.has_default_standby, " --standby 4s"),
         (has_migration, " --before-deploy migrate"),
     ] {

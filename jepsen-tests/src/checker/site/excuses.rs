@@ -4,8 +4,7 @@ use std::ops::Range;
 
 use super::drains::{has_guard_failed, is_drained_by_order};
 use super::model::{
-    PROPAGATION, SLACK, View, absences, caught_up, concluded, may_be_out_of_service, overlap, restartable,
-    stops_first, was_on_trial,
+    PROPAGATION, SLACK, View, absences, caught_up, concluded, overlap, restartable, stops_first,
 };
 use super::verdicts::Excuse;
 use crate::site_log::{
@@ -16,6 +15,8 @@ use crate::site_log::{
 
 /// The time until a crashed copy is replaced: the supervisor's longest delay, a slow start and a health check.
 const REPLACEMENT: u64 = 20 * SECOND;
+/// The time for which requests wait after a crash.
+const CRASH_WAIT: u64 = 15 * SECOND;
 /// The time until the substitute of a hung copy serves.
 const SUBSTITUTION: u64 = 60 * SECOND;
 /// The time until health checks have noticed that a link is cut, or that it works again.
@@ -62,13 +63,25 @@ impl Failure<'_> {
             _ if self.log.faults.iter().any(|fault| self.has_picked_port_at_end_of_reuse(fault)) => {
                 Some(Excuse::PortReused)
             }
-            Some(copy) if self.has_timed_out_waiting_for(copy) => Some(self.excuse_for_hold()),
+            _ if self.is_call_refused_by_order() => Some(Excuse::Ordered),
+            Some(copy) if self.has_timed_out_waiting_for(copy) => Some(Excuse::Ordered),
             Some(copy) => self.follows_crash_of(copy).then_some(Excuse::CopyCrashed),
             None if self.request.lasted() < PICK_TIMEOUT => None,
             None if self.may_all_be_drained() => Some(Excuse::Ordered),
-            None if self.is_held_by_deploy(&self.request.during) => Some(self.excuse_for_hold()),
+            None if self.is_held_by_deploy(&self.request.during) => Some(Excuse::Ordered),
             None => self.follows_crash().then_some(Excuse::CopyCrashed),
         }
+    }
+
+    /// Returns whether the service may have been stopped, or paused for longer than the call could wait.
+    fn is_call_refused_by_order(&self) -> bool {
+        self.view().states().values.iter().any(|state| match state {
+            State::Running => false,
+            State::Paused { max_hold_s } => {
+                self.request.lasted() >= (max_hold_s * SECOND).min(REQUEST_TIMEOUT)
+            }
+            State::Stopped => self.log.copy_of(self.request).is_none(),
+        })
     }
 
     /// Returns whether a deploy that stops first has held the pick, so that too little time was left for `copy` to respond.
@@ -162,13 +175,10 @@ impl Failure<'_> {
 
     /// For a request that got an error or no response.
     fn excuse_for_error(&self) -> Option<Excuse> {
-        let commands = || self.log.commands.iter();
         if self.is_from_broken_release() {
             Some(Excuse::BrokenRelease)
-        } else if self.is_ordered() {
+        } else if self.is_ordered() || self.has_timed_out_in_hold() {
             Some(Excuse::Ordered)
-        } else if self.has_timed_out_in_hold() {
-            Some(self.excuse_for_hold())
         } else if self.log.faults.iter().any(|fault| self.follows_crash_of_balancer(fault)) {
             Some(Excuse::BalancerCrashed)
         } else if self.log.faults.iter().any(|fault| self.meets_closed_listener(fault)) {
@@ -186,7 +196,7 @@ impl Failure<'_> {
         } else if self.log.faults.iter().any(|fault| self.is_open_at_end_of_reuse(fault)) {
             Some(Excuse::PortReused)
         } else {
-            commands().any(|command| self.is_ignored_by(command)).then_some(Excuse::BalancerIgnored)
+            self.follows_missed_drain().then_some(Excuse::DrainMissed)
         }
     }
 
@@ -210,12 +220,12 @@ impl Failure<'_> {
         } else if self.request.kind.is_tcp() && self.may_have_dropped(copy.host) {
             // The balancer closes the connections of an instance that no longer has the tag.
             Some(Excuse::LeaseExpired)
-        } else if self.request.ending == Ending::TimedOut && self.has_timed_out_in_hold() {
-            Some(self.excuse_for_hold())
-        } else if self.request.ending == Ending::TimedOut && self.is_ordered() {
+        } else if self.request.ending == Ending::TimedOut
+            && (self.has_timed_out_in_hold() || self.is_ordered())
+        {
             Some(Excuse::Ordered)
         } else {
-            self.log.commands.iter().any(|it| self.is_ignored_by(it)).then_some(Excuse::BalancerIgnored)
+            self.follows_missed_drain().then_some(Excuse::DrainMissed)
         }
     }
 
@@ -386,16 +396,6 @@ impl Failure<'_> {
         command.during.start..caught_up(self.log, &[self.request.via], end, PROPAGATION)
     }
 
-    /// Returns the excuse for a request that a deploy has held.
-    fn excuse_for_hold(&self) -> Excuse {
-        let mut holding =
-            self.log.commands.iter().filter(|command| stops_first(self.log, self.service, command));
-        match holding.any(|command| overlap(&self.period_of(command), &self.request.during)) {
-            true => Excuse::Ordered,
-            false => Excuse::HoldProlonged,
-        }
-    }
-
     fn has_timed_out_in_hold(&self) -> bool {
         self.request.lasted() >= REQUEST_TIMEOUT && self.is_held_by_deploy(&self.request.during)
     }
@@ -438,46 +438,30 @@ impl Failure<'_> {
             && promotions.filter(|at| *at > recorded).min().is_some_and(|at| period.contains(&at))
     }
 
-    /// Copies that can overlap must be kept for a lost balancer in any case. A rollback is never refused for one.
-    fn is_ignored_by(&self, command: &Command) -> bool {
-        let overrides = stops_first(self.log, self.service, command)
-            && (command.has("--ignore-lost-balancers") || command.action == Action::Rollback(self.service))
-            || self.is_open_at_rollback_of(command);
-        let is_cut_off = |fault: &Fault| {
-            let until_back =
-                fault.during.start..caught_up(self.log, &[self.request.via], fault.during.end, 0);
-            fault.effect.separates(self.request.via) && overlap(&until_back, &self.request.during)
+    /// A copy whose drain the balancer has missed ends as if it had crashed. Its port then leads to the next copy.
+    fn follows_missed_drain(&self) -> bool {
+        let (via, during) = (self.request.via, &self.request.during);
+        let is_unaware_at = |time: u64| {
+            let is_cut_off = |fault: &Fault| {
+                let until_back = fault.during.start..caught_up(self.log, &[via], fault.during.end, 0);
+                fault.effect.separates(via) && until_back.contains(&time) && overlap(&until_back, during)
+            };
+            self.log.faults.iter().any(is_cut_off)
+                || absences(self.log, via).any(|absence| absence.contains(&time) && overlap(&absence, during))
         };
-        let is_ignored =
-            overrides && self.log.faults.iter().any(is_cut_off) || self.is_passed_over_by(command);
-        is_ignored && !command.was_refused() && overlap(&self.period_of(command), &self.request.during)
+        let mut copies =
+            self.log.copies.iter().filter(|it| it.service == self.service && self.may_serve(it.host));
+        copies.any(|copy| {
+            let Some(ended) = copy.ended.filter(|ended| is_unaware_at(*ended)) else { return false };
+            let is_open = overlap(&(ended.saturating_sub(SLACK)..ended + SLACK), during)
+                && self.log.copy_of(self.request).is_none_or(|receiver| receiver == copy);
+            is_open || self.has_waited_since(ended) && self.is_held_by_deploy(during)
+        })
     }
 
-    /// The copies of a deploy that has rolled back are not kept, because only their end takes them away from such a balancer.
-    fn is_open_at_rollback_of(&self, command: &Command) -> bool {
-        let Some((deploy, copy)) = command.deploy.as_ref().zip(self.log.copy_of(self.request)) else {
-            return false;
-        };
-        let Range { start, end } = self.request.during;
-        command.replaces(self.service)
-            && deploy.promoted.is_none()
-            && deploy.to == copy.version
-            && copy.ended.is_some_and(|ended| (start..end + SLACK).contains(&ended))
-            && was_on_trial(self.log, copy, start..end)
-    }
-
-    /// A stopped balancer refuses no replacement. Copies are kept for it only if they can overlap and its host is in service.
-    fn is_passed_over_by(&self, command: &Command) -> bool {
-        let Role::Balancer(host) = self.request.via else { return false };
-        command.replaces(self.service)
-            && absences(self.log, self.request.via).any(|absence| {
-                let replacing = command.during.start..concluded(self.log, self.service, command);
-                let is_drained =
-                    || may_be_out_of_service(self.log, host, absence.start..self.request.during.end);
-                overlap(&absence, &replacing)
-                    && overlap(&absence, &self.request.during)
-                    && (stops_first(self.log, self.service, command) || is_drained())
-            })
+    /// Returns whether the request has failed only after the time for which requests wait for the successor of a crashed copy.
+    fn has_waited_since(&self, crashed: u64) -> bool {
+        self.request.during.end + SLACK >= crashed + CRASH_WAIT || self.request.lasted() >= REQUEST_TIMEOUT
     }
 
     /// The responses of the service through the same balancer, with the copies that made them.
@@ -627,6 +611,7 @@ impl Failure<'_> {
                 && end < self.request.during.start
         };
         overlap(&(crashed..known), &self.request.during)
+            && (self.request.via == Role::Caller || self.has_waited_since(crashed))
             && !self.responses().any(is_replacement)
             && !self.has_in_rotation(|it| is_known(it, self.request.during.start))
     }

@@ -113,9 +113,13 @@ fn contradiction<'a>(
     let drain = unless(view.possible(true, status), |is_up| *is_up, "True", what)
         .or_else(|| unless(inherited(view, copy, ancestors), |is_up| *is_up, "True", what))
         .or_else(|| unless(view.host_states(copy.host), |it| *it == HostState::InService, "True", what));
-    // Only balancers apply routes, pauses and limits.
+    // A route for all services does not belong to the paused one.
+    let state = || {
+        request.page.service().and_then(|_| unless(view.states(), |it| *it == State::Running, "True", what))
+    };
+    // Only balancers apply routes and limits.
     if request.via == Role::Caller {
-        return drain;
+        return drain.or_else(state);
     }
     if !view.log.layout.may_serve(copy.service, request.kind, copy.host) {
         let what = format!("sent a connection for the primary to {copy}");
@@ -127,10 +131,6 @@ fn contradiction<'a>(
         }
         Page::Internal => unless(view.possible(false, internal), |it| *it, "True", what),
         Page::Front | Page::Account | Page::Mail | Page::Any => None,
-    };
-    // A route for all services does not belong to the paused one.
-    let state = || {
-        request.page.service().and_then(|_| unless(view.states(), |it| *it == State::Running, "True", what))
     };
     let limit = || {
         // A copy may still be working on a request that the balancer has given up.

@@ -13,12 +13,10 @@ pub enum Excuse {
     /// The operator has stopped the service, removed its route, taken its last copy away with a command that has no
     /// guard, or held the request for longer than it can wait.
     Ordered,
-    /// A fault of the registry, or of the link to it, has made the hold of `--stop-first` outlast its deploy.
-    HoldProlonged,
     /// A broken release made the response.
     BrokenRelease,
     /// A copy crashed with a request that cannot be repeated, or the balancer or caller has no other copy and cannot
-    /// know the replacement yet.
+    /// know the replacement within the time for which requests wait.
     CopyCrashed,
     /// A copy hangs, and health checks cannot have moved the traffic away, or no other copy can be ready yet.
     CopyHung,
@@ -28,10 +26,9 @@ pub enum Excuse {
     BalancerCrashed,
     /// The link between the balancer and a copy is faulty, and health checks cannot have moved the traffic away.
     CopyUnreachable,
-    /// The operator replaced copies that cannot overlap, although the balancer was cut off from the registry or
-    /// stopped. Or they replaced any copies while the balancer was stopped and its host was drained. Or a deploy
-    /// rolled back while the balancer was cut off, and had the request open at a new copy.
-    BalancerIgnored,
+    /// The balancer was cut off from the registry when a copy was replaced. It had the request open there, or the next copy
+    /// took longer than a balancer waits after a crash.
+    DrainMissed,
     /// The balancer accepted no connection, because it was finishing its requests after SIGTERM, stopped or starting again.
     BalancerRestarted,
     /// A WebSocket, the event stream of a GET or a quiet TCP connection was ended by a drain or a restart.

@@ -77,6 +77,18 @@ pub struct Check {
     pub remove_after_ms: Option<u64>,
 }
 
+impl Check {
+    /// The output of a check whose reports have ceased. Consul's clients know this text.
+    pub const MISSED_TTL: &str = "TTL expired";
+
+    /// Returns whether it is critical because its reports have ceased, and not because one has said so.
+    pub fn has_missed_ttl(&self) -> bool {
+        matches!(self.kind, CheckKind::Ttl { .. })
+            && self.health == Health::Critical
+            && self.output == Self::MISSED_TTL
+    }
+}
+
 /// The source of a check's results. `Debug` omits the URL and the headers, which may hold secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub enum CheckKind {

@@ -374,7 +374,13 @@ impl Change {
         } else {
             "no report within the TTL"
         };
-        let report = Report::new(record, &check.id, Health::Critical, "TTL expired", registry_cause(why));
+        let report = Report::new(
+            record,
+            &check.id,
+            Health::Critical,
+            registry_catalog::Check::MISSED_TTL,
+            registry_cause(why),
+        );
         Change { report, of: if removes { Subject::Removal } else { Subject::Health } }
     }
 

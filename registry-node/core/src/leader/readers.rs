@@ -1,5 +1,5 @@
 //! The clients that have recently read a service through Consul's API, Eureka's API or DNS. They cache its instances and
-//! take no part in barriers, so the result of a drain names them. Each node remembers its own, and the node that serves a
+//! take no part in barriers, so the result of a drain names them, and a supervisor outwaits their caches. Each node remembers its own, and the node that serves a
 //! drain asks the others.
 
 use std::{
@@ -17,8 +17,8 @@ use tokio::time::Instant;
 
 use super::{Call, Coordinator, Response};
 
-/// How long a read counts as recent. It is several of the clients' default intervals.
-const RECENT: Duration = Duration::from_secs(120);
+/// How long a read counts as recent. A blocking query of Consul may take this long.
+const RECENT: Duration = Duration::from_mins(10);
 /// The maximum number of services whose readers a node remembers.
 const SERVICES_MAX: usize = 10_000;
 /// The maximum number of readers that a node remembers, and a warning names, for one service and API.
@@ -130,8 +130,9 @@ impl Coordinator {
         }
     }
 
-    /// Describes the recent readers of `service` on all nodes, unless its least drain time covers their caches.
-    pub async fn readers_warning(&self, service: &ServiceName) -> Option<String> {
+    /// Describes the recent readers of `service` on all nodes, unless its least drain time covers their caches. Also returns
+    /// how long those caches last, or zero if an operator has chosen the least drain time.
+    pub async fn readers_warning(&self, service: &ServiceName) -> Option<(String, Duration)> {
         let min_drain = self.0.watchable.read(|catalog| catalog.settings().min_drain(service));
         if min_drain >= ReadApi::Eureka.cache_time() {
             return None;
@@ -145,7 +146,9 @@ impl Coordinator {
                 readers.extend(more);
             }
         }
-        warning(service, &readers, min_drain)
+        let cache_time =
+            readers.iter().map(|(api, _)| api.cache_time()).max().filter(|_| min_drain.is_zero());
+        Some((warning(service, &readers, min_drain)?, cache_time.unwrap_or_default()))
     }
 
     pub(super) fn own_readers(&self, service: &ServiceName) -> Vec<Reader> {
@@ -171,7 +174,7 @@ fn warning(service: &ServiceName, readers: &[Reader], min_drain: Duration) -> Op
     let apis = by_api.iter().map(describe).collect::<Vec<_>>().join(", ");
     Some(format!(
         "clients have recently read {service} through {apis}, and may still call the instance from their caches: `{set}` \
-         makes drains wait for them",
+         makes every drain wait for them",
         set = command!("registryctl service set {} --min-drain {}s", service, seconds),
     ))
 }

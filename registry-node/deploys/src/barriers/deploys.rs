@@ -114,9 +114,11 @@ impl Tracker {
         self.connected(service).any(|entry| entry.forwards_tcp(service.as_str()))
     }
 
-    /// Returns the names of the callers that reach `service` through the SDK.
-    pub fn callers(&self, service: &ServiceName) -> Vec<&str> {
-        let own = self.connected(service).filter(|entry| entry.participant.service.is_some());
+    /// Returns the names of the callers that reach `service` through the SDK, and report no results.
+    pub fn unjudged_callers(&self, service: &ServiceName) -> Vec<&str> {
+        let own = self
+            .connected(service)
+            .filter(|entry| !entry.is_balancer() && !entry.reports_results(service.as_str()));
         own.map(|entry| entry.participant.name.as_str()).collect()
     }
 }

@@ -274,6 +274,18 @@ impl Entry {
         self.notices(Topic::TcpDeploys, Some(service)).next().is_some()
     }
 
+    /// Whether it is a caller whose calls to `service` count in a deploy.
+    pub(super) fn reports_results(&self, service: &str) -> bool {
+        self.notices(Topic::Callers, Some(service)).next().is_some()
+    }
+
+    /// Whether it takes part in `barrier`. A caller follows only the pause of its service.
+    fn is_concerned_by(&self, barrier: &TableBarrier) -> bool {
+        self.participant.service.as_ref().is_none_or(|service| {
+            barrier.table == Table::Pauses && barrier.keys.iter().any(|key| key == service.as_str())
+        })
+    }
+
     /// Iterates over the expired instances that it serves, of one service or of all.
     pub(super) fn expired<'a>(
         &'a self,
@@ -293,6 +305,12 @@ impl Entry {
         let TableBarrier { table, revision, .. } = barrier;
         let part = match &self.served {
             None if self.report.is_none() => Part::Waiting(Reason::NoReport.describe(self, 0, now)),
+            _ if !self.is_balancer() && !self.follows_feed() => match barrier.strict {
+                true => Part::Failed(
+                    "its SDK is too old to follow a pause: upgrade or stop the program".to_owned(),
+                ),
+                false => Part::None,
+            },
             None => Part::Failed(format!("does not report on the {table}")),
             Some(served) => match served.tables.iter().find(|(followed, _)| followed == table) {
                 None => Part::None,
@@ -359,10 +377,10 @@ impl Tracker {
         Ok(result)
     }
 
-    /// Returns the state of a barrier, with a reason for each balancer that has not confirmed.
+    /// Returns the state of a barrier, with a reason for each participant that has not confirmed.
     pub fn table_verdict(&self, barrier: &TableBarrier, now: Instant) -> TableVerdict {
         let (mut verdict, mut failed) = (Verdict::default(), Vec::new());
-        for (id, entry) in self.entries.iter().filter(|(_, entry)| entry.is_balancer()) {
+        for (id, entry) in self.entries.iter().filter(|(_, entry)| entry.is_concerned_by(barrier)) {
             let (list, reason) = match entry.part(barrier, now) {
                 Part::None => continue,
                 Part::Confirmed => {
@@ -370,7 +388,10 @@ impl Tracker {
                     continue;
                 }
                 Part::Waiting(reason) if entry.state != State::Lost => (&mut verdict.unconfirmed, reason),
-                Part::Waiting(reason) if !barrier.strict => (&mut verdict.lost, reason),
+                // A lost caller has probably exited.
+                Part::Waiting(reason) if !barrier.strict || !entry.is_balancer() => {
+                    (&mut verdict.lost, reason)
+                }
                 Part::Waiting(reason) | Part::Failed(reason) => (&mut failed, reason),
             };
             list.push(entry.named(id, reason));

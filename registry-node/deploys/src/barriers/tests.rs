@@ -72,17 +72,13 @@ impl Leader {
 
     /// Acknowledges the current revision with the instances in `not_ready` out of rotation.
     fn ack(&mut self, participant: &str, not_ready: &[&str]) {
-        self.ack_because(participant, not_ready, "503");
+        self.ack_because(participant, not_ready, "503", Cause::FailedCheck);
     }
 
-    fn ack_because(&mut self, participant: &str, not_ready: &[&str], reason: &str) {
+    fn ack_because(&mut self, participant: &str, not_ready: &[&str], reason: &str, cause: Cause) {
         self.seq += 1;
-        let obstacle = |name: &&str| {
-            (
-                id(name),
-                Obstacle { kind: ObstacleKind::NotReady, reason: reason.into(), cause: Cause::FailedCheck },
-            )
-        };
+        let obstacle =
+            |name: &&str| (id(name), Obstacle { kind: ObstacleKind::NotReady, reason: reason.into(), cause });
         let ack = Acknowledgement {
             id: participant.into(),
             revision: self.catalog.revision(),
@@ -291,7 +287,7 @@ fn instance_drains_at_once_only_if_no_balancer_uses_it() {
 #[test]
 fn instance_that_no_balancer_has_checked_yet_does_not_drain_at_once() {
     let mut leader = Leader::new(3, &["p"]);
-    leader.ack_because("p", &["a"], "waiting for a health check");
+    leader.ack_because("p", &["a"], "waiting for a health check", Cause::Unchecked);
     assert_eq!(leader.decision("a"), "wait");
     let record = leader.catalog.get(&id("a")).unwrap();
     assert!(matches!(leader.tracker.readiness(record), Readiness::Unsure(_)));

@@ -92,6 +92,9 @@ pub struct Verdict {
     /// See [`Tracker::unaware_of`].
     #[serde(default, with = "json_only")]
     pub unaware: Vec<String>,
+    /// How long clients may have cached a drained instance. The node that serves the drain sets it, not the leader.
+    #[serde(skip)]
+    pub cache_time: Duration,
 }
 
 impl Verdict {

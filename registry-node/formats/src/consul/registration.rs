@@ -174,6 +174,19 @@ pub fn keep_checks(spec: &Spec, stored: &Spec, limits: &SpecLimits) -> Result<Sp
     with_checks(&merged, merge(kept, spec.checks())?, limits)
 }
 
+/// Returns `spec` with the maintenance and the results of `earlier`, which is the same instance on another node.
+pub fn continue_from(spec: &Spec, earlier: &Spec, limits: &SpecLimits) -> Result<Spec, Error> {
+    let with_result = |check: &Check| match earlier.check(&check.id).filter(|old| old.kind == check.kind) {
+        Some(old) => Check { health: old.health, output: old.output.clone(), ..check.clone() },
+        None => check.clone(),
+    };
+    let mut spec = with_checks(spec, spec.checks().iter().map(with_result).collect(), limits)?;
+    if earlier.status == registry_catalog::Status::Maintenance {
+        spec.status = earlier.status;
+    }
+    Ok(spec)
+}
+
 /// Keeps the order of `checks`, so that a repeated registration gives an equal spec.
 fn merge(mut checks: Vec<Check>, added: &[Check]) -> Result<Vec<Check>, Error> {
     for check in added {

@@ -24,10 +24,11 @@ impl Zone {
         revision: impl Fn() -> u64,
         rng: &mut fastrand::Rng,
     ) -> Response {
-        let asked = match request.question() {
-            Ok(query) => query.query_type,
+        let query = match request.question() {
+            Ok(query) => query,
             Err(code) => return request.fail(code),
         };
+        let asked = query.query_type;
         let mut writer = Writer::new(request);
         let domain = writer.suffix(self.domain_bytes);
         let (own, fixed);
@@ -48,7 +49,8 @@ impl Zone {
             (Subject::Apex | Subject::Empty | Subject::Unknown, _) => (asked, &[][..]),
         };
         match answers {
-            [] => writer.authority(domain, &soa(domain, revision())),
+            [] => writer
+                .authority(writer.suffix(self.fixed_suffix_bytes(&query.name)), &soa(domain, revision())),
             [alias] if kind == RecordType::CNAME && !records.aliased.is_empty() => {
                 writer.alias(alias, &records.aliased, rng)
             }

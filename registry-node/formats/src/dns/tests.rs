@@ -109,8 +109,8 @@ fn transcript(questions: &[&str]) -> String {
         let code = response.metadata.response_code;
         assert_eq!(response.metadata.authoritative, code != ResponseCode::Refused);
         assert_eq!(response.queries[0].name.to_ascii(), name);
-        let has_soa = response.authorities.iter().any(|soa| soa.name.to_lowercase().to_ascii() == "consul.");
-        writeln!(out, "{question}: {code:?}{}", if has_soa { ", SOA" } else { "" }).unwrap();
+        let zone = response.authorities.first().map(|soa| format!(", SOA of {}", soa.name.to_lowercase()));
+        writeln!(out, "{question}: {code:?}{}", zone.unwrap_or_default()).unwrap();
         for section in [&response.answers, &response.additionals] {
             let mut lines: Vec<_> = section.iter().map(|record| format!("  {record}\n")).collect();
             lines.sort();
@@ -200,16 +200,16 @@ fn other_names_and_negative_answers() {
           fd000000000000000000000000000001.addr.consul. 0 IN AAAA fd00::1
         A 10.0.0.3.node.dc1.consul.: NoError
           10.0.0.3.node.dc1.consul. 0 IN A 10.0.0.3
-        AAAA web.service.consul.: NoError, SOA
-        TXT web.service.consul.: NoError, SOA
-        A service.consul.: NoError, SOA
-        A dc1.consul.: NoError, SOA
-        A _tcp.service.dc1.consul.: NoError, SOA
-        A old.web.service.consul.: NXDomain, SOA
-        A none.service.consul.: NXDomain, SOA
-        A none.node.consul.: NXDomain, SOA
-        A web.service.dc2.consul.: NXDomain, SOA
-        A 0a00001.addr.consul.: NXDomain, SOA
+        AAAA web.service.consul.: NoError, SOA of service.consul.
+        TXT web.service.consul.: NoError, SOA of service.consul.
+        A service.consul.: NoError, SOA of service.consul.
+        A dc1.consul.: NoError, SOA of dc1.consul.
+        A _tcp.service.dc1.consul.: NoError, SOA of service.dc1.consul.
+        A old.web.service.consul.: NXDomain, SOA of service.consul.
+        A none.service.consul.: NXDomain, SOA of service.consul.
+        A none.node.consul.: NXDomain, SOA of node.consul.
+        A web.service.dc2.consul.: NXDomain, SOA of service.dc2.consul.
+        A 0a00001.addr.consul.: NXDomain, SOA of addr.consul.
         A web.service.notconsul.: Refused
         NS .: Refused
         AXFR consul.: Refused

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use compact_str::CompactString;
-use hickory_proto::op::ResponseCode;
+use hickory_proto::{op::ResponseCode, rr::Name};
 
 use super::{
     host_name::{HostName, encode_name},
@@ -74,6 +74,18 @@ impl Zone {
     /// Returns what `name` refers to, or `None` if it is outside the zone.
     pub fn subject_of(&self, name: &HostName) -> Option<Subject> {
         self.interpret(&name.labels().collect::<Vec<_>>()).ok()
+    }
+
+    /// Returns the encoded size of the longest end of `name` that no service or node has chosen, such as `service.dc1.consul`.
+    /// A resolver may forward only that part, and then rejects a negative response whose SOA record names a parent of it.
+    pub(super) fn fixed_suffix_bytes(&self, name: &Name) -> usize {
+        let own = Vec::from_iter(name.iter().rev().skip(self.domain.len()));
+        let is = |label: &[u8], word: &str| label.eq_ignore_ascii_case(word.as_bytes());
+        let kind =
+            own.iter().position(|label| ["service", "node", "addr"].iter().any(|word| is(label, word)));
+        let datacenter = own.first().filter(|label| is(label, &self.datacenter)).map(|_| 0);
+        let fixed = kind.or(datacenter).map_or(&[][..], |last| &own[..=last]);
+        self.domain_bytes + fixed.iter().map(|label| 1 + label.len()).sum::<usize>()
     }
 
     fn interpret(&self, labels: &[&[u8]]) -> Result<Subject, ResponseCode> {

@@ -8,7 +8,7 @@ use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 use registry_catalog::{Foreign, Invalid, Protocol, ServiceName, Spec, SpecLimits, Status};
 use serde_json::{Map, Value};
 
-use super::{InstanceStatus, instance::Address, instance_id, key, status, xml_reader};
+use super::{InstanceStatus, RANDOM_PORT_SUFFIX, instance::Address, instance_id, key, status, xml_reader};
 use crate::{consul::quote, spelling::resembles};
 
 /// Maximum size of a registration: four times the size of a record, to allow for markup and indentation.
@@ -63,9 +63,12 @@ pub fn read_registration(app: &str, body: &[u8], limits: &SpecLimits) -> Result<
         attributes.extend(instance.number(name, max)?.map(|number| (name.into(), number.to_string())));
     }
     let machine_id = data_center(instance, &mut attributes)?;
-    let client_id = instance.text("instanceId")?.or(machine_id).unwrap_or_else(|| host.clone());
+    let mut client_id = instance.text("instanceId")?.or(machine_id).unwrap_or_else(|| host.clone());
     let plain = port(instance, [key::PORT, key::PORT_ENABLED], true, &mut attributes)?;
     let secure = port(instance, [key::SECURE_PORT, key::SECURE_PORT_ENABLED], false, &mut attributes)?;
+    if let Some((stem, port)) = client_id.strip_suffix(RANDOM_PORT_SUFFIX).zip(secure.or(plain)) {
+        client_id = format!("{stem}:{port}");
+    }
 
     let mut spec = Spec::new(instance_id(app, &client_id)?, service, "");
     spec.host = host.as_str().into();

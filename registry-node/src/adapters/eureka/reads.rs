@@ -113,8 +113,12 @@ impl Reader<'_> {
         {
             records.extend(registry.get(id, consistency, 0).await?.value);
         }
-        let record: &Record =
-            records.iter().find(|record| client_id(&record.spec) == id).ok_or(Failure::NotFound)?;
+        let full = app.and_then(|app| eureka::instance_id(app, id).ok());
+        let is_meant = |record: &Record| {
+            client_id(&record.spec) == id
+                || full.as_ref().is_some_and(|id| eureka::may_be_known_as(&record.spec, id))
+        };
+        let record = records.iter().find(|record| is_meant(record)).ok_or(Failure::NotFound)?;
         Ok(self.respond(eureka::instance(self.format, record)))
     }
 

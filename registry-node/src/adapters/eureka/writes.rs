@@ -8,7 +8,10 @@ use registry_core::{
     consensus,
     registry::{Caller, Consistency, Error, Registry},
 };
-use registry_formats::eureka::{InstanceStatus, Target, aliases, dirty_timestamp, merge_metadata, status};
+use registry_formats::eureka::{
+    InstanceStatus, RANDOM_PORT_SUFFIX, Target, aliases, application_of, dirty_timestamp, may_be_known_as,
+    merge_metadata, status,
+};
 
 use super::Failure;
 
@@ -60,6 +63,10 @@ pub async fn write(
     target: Target,
     caller: Caller,
 ) -> Result<(), Failure> {
+    let Some(id) = resolve(registry, id, &target).await? else {
+        // One of several instances has left without a word. It fails its health checks, and its lease ends.
+        return if target == Target::Deregister { Ok(()) } else { Err(Failure::NotFound) };
+    };
     // Maintenance outlasts the lease, so the calls that end it do not need a record.
     let record = find(registry, &id).await?;
     match target {
@@ -99,6 +106,28 @@ pub async fn write(
         }
     }
     Ok(())
+}
+
+/// Returns the instance that a write to `id` means, or `None` if it may be any of several with a random port. A heartbeat
+/// has the timestamp of its registration, and a client reports `DOWN` before it deregisters.
+async fn resolve(registry: &Registry, id: InstanceId, target: &Target) -> Result<Option<InstanceId>, Error> {
+    let Some(app) = application_of(&id).filter(|_| id.as_str().ends_with(RANDOM_PORT_SUFFIX)) else {
+        return Ok(Some(id));
+    };
+    let mut records = registry.lookup_registered(Some(&app)).await?.records;
+    records.retain(|record| may_be_known_as(&record.spec, &id));
+    match target {
+        Target::Heartbeat(timestamp @ Some(_), _) => {
+            records.retain(|it| dirty_timestamp(&it.spec) == *timestamp)
+        }
+        Target::Deregister if records.len() > 1 => {
+            records.retain(|record| status::own(&record.spec) == Some(InstanceStatus::Down));
+            records.truncate(1);
+        }
+        _ if records.is_empty() => return Ok(Some(id)),
+        _ => {}
+    }
+    Ok(Some(&records).filter(|records| records.len() == 1).map(|records| records[0].spec.id.clone()))
 }
 
 /// The arguments of [`status::with_override`].

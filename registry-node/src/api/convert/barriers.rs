@@ -125,7 +125,8 @@ pub fn participant(status: ParticipantStatus, leader_revision: u64) -> pb::Parti
 
 /// Builds the response to a barrier.
 pub fn verdict(answer: Answer<Verdict>) -> pb::BarrierResponse {
-    let Verdict { holds, confirmed, unconfirmed, lost, warnings, min_drain_left_s, unaware } = answer.value;
+    let Verdict { holds, confirmed, unconfirmed, lost, warnings, min_drain_left_s, unaware, cache_time } =
+        answer.value;
     pb::BarrierResponse {
         header: Some(header(&answer.header)),
         outcome: if holds { Outcome::Confirmed } else { Outcome::TimedOut }.into(),
@@ -135,6 +136,7 @@ pub fn verdict(answer: Answer<Verdict>) -> pb::BarrierResponse {
         warnings,
         budget: None,
         min_drain_left_s,
+        cache_time_s: cache_time.as_secs() as u32,
         unaware,
     }
 }

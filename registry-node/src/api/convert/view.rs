@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use proto::metadata::{self, HEALTH, HEALTH_REASON, PERSISTENT, PROTOCOL, READ_ONLY, STATUS};
+use proto::metadata::{self, HEALTH, HEALTH_REASON, MISSED_TTL, PERSISTENT, PROTOCOL, READ_ONLY, STATUS};
 use registry_catalog::{Health, Protocol, Spec};
 use registry_core::registry::Error;
 
@@ -49,6 +49,9 @@ pub fn annotate(spec: &Spec, shown: &mut BTreeMap<String, String>) {
     }
     if spec.effective_status() != spec.status {
         set(STATUS, "up");
+        if spec.checks().iter().all(|check| check.health != Health::Critical || check.has_missed_ttl()) {
+            set(MISSED_TTL, "true");
+        }
     }
     if spec.is_persistent() {
         set(PERSISTENT, "true");

@@ -272,3 +272,31 @@ async fn a_small_catalog_is_preserved_when_all_heartbeats_stop() {
     await_brake(&adapters.cluster.nodes).await;
     assert_eq!(client.list("apps", "status").await.0, "UP_4_");
 }
+
+#[tokio::test]
+async fn instances_with_random_ports_do_not_share_an_identity() {
+    let adapters = Adapters::start(1, &[]).await;
+    let client = Client::of(&adapters, 0);
+    let register = async |port: u16, status: &str, timestamp: u64| {
+        let port = json!({ "$": port, "@enabled": "true" });
+        let changes = json!({ "instanceId": "h:web:0", "port": port, "status": status, "lastDirtyTimestamp": timestamp });
+        assert_eq!(client.register("WEB", changes).await, 204);
+    };
+    let beat = async |timestamp: u64| {
+        client.status(&format!("PUT apps/WEB/h:web:0?lastDirtyTimestamp={timestamp}")).await
+    };
+    register(9001, "UP", 10).await;
+    register(9002, "UP", 20).await;
+    assert_eq!([beat(10).await, beat(20).await, beat(30).await], [200, 200, 404]);
+    assert_eq!(client.status("DELETE apps/WEB/h:web:0").await, 200);
+    assert_eq!(
+        client.list("apps", "status").await.1,
+        json!({ "WEB/h:web:9001": "UP", "WEB/h:web:9002": "UP" })
+    );
+
+    register(9001, "DOWN", 30).await;
+    assert_eq!(client.status("DELETE apps/WEB/h:web:0").await, 200);
+    assert_eq!(client.list("apps", "status").await.1, json!({ "WEB/h:web:9002": "UP" }));
+    assert_eq!(client.status("DELETE apps/WEB/h:web:0").await, 200);
+    assert_eq!(client.list("apps", "status").await.1, json!({}));
+}

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use cluster::{Cluster, Options};
-use flux::{Code, Discovery, Instance, Target};
+use flux::{Client, Code, Discovery, Instance, Target};
 use futures_util::TryStreamExt;
 use hyper::Method;
 use nix::sys::signal::{Signal, kill};
@@ -64,6 +64,49 @@ fn caller_fails_no_request_through_deploys_a_frozen_copy_and_an_outage() {
         assert_eq!(calls_during(&web, sleep(Duration::from_secs(1))).await, ["good2"]);
         kill(frozen, Signal::SIGCONT).expect("the process exists");
         has_callable(&web, 2).await;
+    });
+}
+
+#[test]
+fn deploy_judges_the_calls_whose_results_are_reported() {
+    with_cluster(Options { balancers: 0, ..one_node("caller_judged") }, async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1").await;
+        let web = site.registry.discover("web");
+        let calls = async {
+            loop {
+                let instance = web.pick().await.expect("an instance is callable");
+                instance.responded(request(Method::POST, &instance.url, None).await.expect("it responds").0);
+                sleep(Duration::from_millis(10)).await;
+            }
+        };
+        let deploys = async { [site.deploy(7, "errors").await, site.deploy(0, "good2").await] };
+        let [broken, good] = tokio::select! { results = deploys => results, never = calls => never };
+        assert!(broken.contains("errors failed"), "{broken}");
+        assert!(!good.contains("not judged") && !good.contains("good2 failed 0 of 0"), "{good}");
+    });
+}
+
+#[test]
+fn caller_obeys_a_pause_and_waits_for_a_copy_that_is_coming() {
+    with_cluster(one_node("caller_paused"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1").await;
+        let registry = Client::builder(rest_urls(cluster).into_values()).call_timeout(Duration::from_secs(1));
+        let web = registry.build().expect("valid").discover("web");
+        has_callable(&web, 1).await;
+        let open = web.pick().await.expect("an instance");
+        let waited = site.expect(4, "service pause web --wait --deadline 1s").await;
+        assert!(waited.contains("1 request in flight"), "{waited}");
+        drop(open);
+        site.expect(0, "service pause web --wait").await;
+        let mut held = Box::pin(web.pick());
+        assert!(timeout(Duration::from_secs(2), &mut held).await.is_err());
+        site.expect(0, "service resume web --wait").await;
+        drop(held.await.expect("it has waited"));
+
+        site.expect(0, "service stop web --wait").await;
+        assert!(web.pick().await.expect_err("it is stopped").to_string().contains("stopped"));
+        site.expect(0, "service resume web --wait").await;
+        assert_eq!(calls_during(&web, site.deploy(0, "slow2 --stop-first")).await, ["good1", "slow2"]);
     });
 }
 

@@ -62,6 +62,20 @@ fn request_that_awaits_its_response_has_the_response_timeout() {
 }
 
 #[test]
+fn download_that_keeps_moving_outlasts_the_default_deadline() {
+    let internal = free_address();
+    with_cluster(site("follow_moving", internal), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1 --internal").await;
+        site.expect(0, "service set web --internal --wait").await;
+        let mut file = get(internal, "/file").await;
+        file.read_u8().await.unwrap();
+        let _reload = site.command(&reload(&site));
+        let text = response(file).await.unwrap();
+        assert!(text.ends_with(&"x".repeat(84)), "{text}");
+    });
+}
+
+#[test]
 fn client_and_operator_both_learn_of_a_cut() {
     let internal = free_address();
     let port = SocketAddr::new(internal.ip(), 6432);

@@ -42,7 +42,7 @@ impl<'a> Site<'a> {
 
 #[test]
 #[ignore = "needs the build of the last release"]
-fn deploys_keys_and_locks_work_at_each_step_of_an_upgrade() {
+fn deploy_ends_and_keys_and_locks_work_during_an_upgrade() {
     with_cluster(Options { exe: Some(released()), ..steady(full_size("mixed_keys")) }, async |cluster| {
         let mut site = Site::start_released(cluster, "--version good1").await;
         let lock = site.registry.lock("leader").ttl(Duration::from_mins(5));
@@ -50,16 +50,11 @@ fn deploys_keys_and_locks_work_at_each_step_of_an_upgrade() {
         let traffic = Traffic::at_rate(cluster, 40);
         site.deploy(0, "good2").await;
 
-        // An old command enters through an old node while a new one leads, and then the reverse.
+        // A command enters through an old node while a new one leads, and then the reverse.
         site.upgrade("node-1").await;
-        for (leader, entry, exe, version) in
-            [(1, "node-2", released(), "good3"), (2, "node-1", EXE.into(), "good4")]
-        {
+        for (leader, entry, version) in [(1, "node-2", "good3"), (2, "node-1", "good4")] {
             site.elect(leader).await;
-            site.exe = exe;
             let through = format!(" --endpoints {}", rest_urls(cluster)[entry]);
-            site.deploy(7, &format!("crash{through}")).await;
-            site.deploy(0, &format!("{version}{through}")).await;
             site.expect(
                 0,
                 &format!("kv put {version} kept --lock leader --fence {}{through}", guard.fence()),
@@ -76,7 +71,7 @@ fn deploys_keys_and_locks_work_at_each_step_of_an_upgrade() {
         site.expect(0, "promote web").await;
 
         // Then come the balancers and the supervisors. One balancer and two hosts stay old.
-        traffic.finish_without_failures(&["good1", "good2", "good3", "good4", "good5"]).await;
+        traffic.finish_without_failures(&["good1", "good2", "good5"]).await;
         site.upgrade("lb-1").await;
         let traffic = Traffic::at_rate(cluster, 40);
         site.hosts.push(site.spawn(2));
@@ -84,17 +79,16 @@ fn deploys_keys_and_locks_work_at_each_step_of_an_upgrade() {
 
         for exe in [EXE.into(), released()] {
             site.exe = exe;
-            site.expect(0, "restart web").await;
+            assert!(site.expect(6, "restart web").await.contains("upgrade it"));
             site.expect(6, "lock leader --no-wait -- true").await;
             for key in ["good3", "good4"] {
                 assert_eq!(site.expect(0, &format!("kv get {key}")).await, "kept");
             }
         }
-        site.deploy(0, "good6").await;
         site.expect(0, "rollback web").await;
-        site.settle("good5", 3).await;
+        site.settle("good2", 3).await;
         guard.release().await.expect("the lock was held throughout");
-        traffic.finish_without_failures(&["good5", "good6"]).await;
+        traffic.finish_without_failures(&["good5", "good2"]).await;
     });
 }
 

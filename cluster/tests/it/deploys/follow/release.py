@@ -15,7 +15,7 @@ lock     works, unless another copy runs
 worker   has no port
 caller   serves / by calling its own service at $WEB_URL
 
-GET /download and GET /until-close do not end, and GET /report takes 36 s.
+GET /download and GET /until-close do not end, GET /report takes 36 s, and GET /file 42 s.
 The program creates the file VERSION.first in the directory $MARKS at its first request.
 """
 
@@ -45,6 +45,12 @@ class Handler(BaseHTTPRequestHandler):
         elif self.path == "/download":
             self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 9999\r\n\r\n")
             for _ in range(600):
+                self.wfile.write(b"x")
+                self.wfile.flush()
+                time.sleep(0.5)
+        elif self.path == "/file":
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 84\r\n\r\n")
+            for _ in range(84):
                 self.wfile.write(b"x")
                 self.wfile.flush()
                 time.sleep(0.5)

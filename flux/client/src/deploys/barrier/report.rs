@@ -33,6 +33,9 @@ pub struct BarrierReport {
     #[doc(hidden)]
     #[serde(skip)]
     pub unaware: Vec<IpAddr>,
+    #[doc(hidden)]
+    #[serde(skip)]
+    pub cache_time: Duration,
     /// What is left of the deadline for the requests of the participant that has applied a drain last.
     #[serde(skip)]
     pub(crate) time_left: Duration,
@@ -108,6 +111,7 @@ impl From<wire::BarrierResponse> for BarrierReport {
             budget: response.budget.map(|wire::Budget { min_ready, ready }| Budget { min_ready, ready }),
             cut: 0,
             unaware: response.unaware.iter().filter_map(|address| address.parse().ok()).collect(),
+            cache_time: Duration::from_secs(response.cache_time_s.into()),
             time_left: Duration::ZERO,
             min_drain_left: Duration::from_secs(response.min_drain_left_s.into()),
         }

@@ -77,11 +77,12 @@ impl Target {
     pub fn open(&self) -> Picked {
         let shared = &self.discovery.shared;
         let mut pool = shared.pool();
-        pool.begin(&self.instance.id, Instant::now());
-        if !pool.is_up(&self.instance.id) {
-            shared.participant.report(|report| pool.report(report));
+        let began = Instant::now();
+        pool.begin(&self.instance.id, began);
+        if !pool.is_up(&self.instance.id) || pool.hold.pause.is_some() {
+            shared.participant.report(|report| pool.report(&shared.service, report));
         }
-        Picked { discovery: self.discovery.clone(), instance: Arc::clone(&self.instance) }
+        Picked { discovery: self.discovery.clone(), instance: Arc::clone(&self.instance), began }
     }
 }
 

@@ -24,11 +24,14 @@ pub(super) struct Versions {
 pub(super) struct Weighted<T>(Vec<(u64, T)>);
 
 impl Versions {
-    /// A caller neither reports nor repeats a failed call, so it stays on the old version of a deploy until the new one is
-    /// recorded.
-    pub(super) fn new(settings: ServiceSettings) -> Versions {
-        let is_recorded = |phase| matches!(phase, DeployPhase::Finishing | DeployPhase::Done);
-        match settings.deploy.filter(|deploy| !deploy.stop_first && !is_recorded(deploy.phase)) {
+    /// A caller repeats no failed call, so it takes no part in the trial of a deploy. Unless it `reports_results`, its
+    /// calls would prove nothing later either, so it stays on the old version until the new one is recorded.
+    pub(super) fn new(settings: ServiceSettings, reports_results: bool) -> Versions {
+        let follows_shares = |phase| match phase {
+            DeployPhase::Steps => reports_results,
+            phase => matches!(phase, DeployPhase::Finishing | DeployPhase::Done),
+        };
+        match settings.deploy.filter(|deploy| !deploy.stop_first && !follows_shares(deploy.phase)) {
             Some(deploy) => Versions {
                 shares: [(deploy.old_version, 100)].into(),
                 previous: Vec::new(),

@@ -9,12 +9,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use flux_input::command;
+use flux_records::wait::Succession;
+use flux_records::{CHECKING_KEY, Pause, Table};
 
 use super::choice::{Choice, Versions, Weighted};
 use super::health::{Health, Verdict};
+use super::hold::Hold;
+use super::results::{CallResult, Results};
+use crate::deploys::tables::{Problem, ProblemKind};
 use crate::injected::injected_bug;
 use crate::rotation::{CHECK_INTERVAL, Shares, has_share};
-use crate::{Code, Error, EventKind, Instance, Report, ServiceSettings, Status, Update};
+use crate::{Code, DeployPhase, Error, EventKind, Instance, Report, ServiceSettings, Status, Update};
 
 /// The interval of routine checks grows to this much for each instance, which limits them to 50 a second.
 const INTERVAL_PER_INSTANCE: Duration = Duration::from_millis(20);
@@ -27,7 +32,11 @@ pub(super) struct Pool {
     entries: BTreeMap<String, Entry>,
     /// By instance id. They outlast the record that they were sent to.
     requests: HashMap<String, Requests>,
+    settings: ServiceSettings,
     versions: Versions,
+    pub(super) hold: Hold,
+    /// Set once the caller has reported a result.
+    pub(super) results: Option<Results>,
     /// The last shares, and when they were replaced.
     recent_shares: Option<(Shares, Instant)>,
     choice: Choice,
@@ -75,7 +84,8 @@ impl Entry {
     }
 
     fn is_in_service(&self) -> bool {
-        self.instance.status == Status::Up && !self.instance.url.is_empty()
+        let Instance { status, url, metadata, .. } = &*self.instance;
+        *status == Status::Up && !url.is_empty() && !metadata.contains_key(CHECKING_KEY)
     }
 }
 
@@ -107,7 +117,11 @@ impl Pool {
     }
 
     pub(super) fn configure(&mut self, settings: ServiceSettings, now: Instant) {
-        let before = std::mem::replace(&mut self.versions, Versions::new(settings));
+        let is_running = |phase| !matches!(phase, DeployPhase::Finishing | DeployPhase::Done);
+        self.hold.stops_first =
+            settings.deploy.as_ref().is_some_and(|it| it.stop_first && is_running(it.phase));
+        self.settings = settings.clone();
+        let before = std::mem::replace(&mut self.versions, Versions::new(settings, self.results.is_some()));
         if !before.shares.is_empty() {
             // No request could reveal a crash of these instances, so they are checked at once.
             let gets_share = |version: &str| {
@@ -118,6 +132,33 @@ impl Pool {
             self.recent_shares = Some((before.shares, now));
         }
         self.has_changed = true;
+    }
+
+    /// Applies the service's row of the table `pauses`. One that this release cannot read stops the service.
+    pub(super) fn set_pause(&mut self, row: Option<&[u8]>) {
+        let stopped = |_| Pause::Stopped { message: String::new(), allow: Vec::new() };
+        self.hold.pause = row.map(|row| serde_json::from_slice(row).unwrap_or_else(stopped));
+        self.has_changed = true;
+    }
+
+    /// Begins to count results. Returns false if it already does.
+    pub(super) fn expect_results(&mut self, now: Instant) -> bool {
+        let is_new = self.results.is_none();
+        if is_new {
+            self.results = Some(Results::default());
+            self.configure(self.settings.clone(), now);
+        }
+        is_new
+    }
+
+    /// Counts the result of a call. Failures alone would mislead, so they count only beside the other results.
+    pub(super) fn count(&mut self, instance: &Instance, result: CallResult, latency: Option<Duration>) {
+        self.results.iter_mut().for_each(|results| results.add(instance, result, latency));
+    }
+
+    /// Returns whether a pick that began at `began` waits for the end of a pause, or for a copy that is coming.
+    pub(super) fn holds(&self, began: Instant, now: Instant) -> bool {
+        self.callable().next().is_none() && self.hold.lasts(began, now)
     }
 
     fn put(&mut self, instance: &Arc<Instance>, now: Instant) {
@@ -153,17 +194,34 @@ impl Pool {
             entry.is_in_service() && !entry.is_set_aside() && (keeps_expired || entry.expired_at.is_none())
         };
         let candidates = self.entries.values().filter(is_candidate);
-        self.choice =
+        let choice =
             self.versions.choose(candidates.map(|entry| (&entry.instance, entry.health.verdict)).collect());
+        let before = std::mem::replace(&mut self.choice, choice);
+        if self.choice.iter().next().is_none() && before.iter().next().is_some() {
+            let lost = before.iter().flat_map(Weighted::iter).filter_map(|old| self.succession_of(old));
+            self.hold.vacancy = lost.max_by_key(|copy| copy.wait_after_loss()).map(|copy| (copy, now));
+        }
         true
     }
 
-    /// Acknowledges the reviewed changes, and lists the open requests of the instances that are no longer up.
-    pub(super) fn report(&mut self, report: &mut Report) {
+    /// Returns what follows an instance that is no longer callable. Only the drain of a replacement promises a successor.
+    fn succession_of(&self, old: &Instance) -> Option<Succession> {
+        let latest = self.entries.get(&old.id).map_or(old, |entry| &entry.instance);
+        Succession::of(&latest.metadata).filter(|it| it.is_planned || latest.status == Status::Up)
+    }
+
+    /// Acknowledges the reviewed changes, and lists the open requests of a paused service and of the instances that are no
+    /// longer up.
+    pub(super) fn report(&mut self, service: &str, report: &mut Report) {
+        let describe = |count| format!("{count} request{} in flight", if count == 1 { "" } else { "s" });
+        let open =
+            self.hold.pause.as_ref().map_or(0, |_| self.requests.values().map(|open| open.count).sum());
+        let problem = (open > 0).then(|| Problem { kind: ProblemKind::Pending, reason: describe(open) });
+        report.set_problem(Table::Pauses, service, problem);
         let mut ended = std::mem::take(&mut self.reported);
         for (id, Requests { count, .. }) in &self.requests {
             if !self.is_up(id) && !injected_bug!(UncountedPicks) {
-                report.in_use(id, format!("{count} request{} in flight", if *count == 1 { "" } else { "s" }));
+                report.in_use(id, describe(*count));
                 ended.remove(id);
                 self.reported.insert(id.clone());
             }
@@ -178,12 +236,12 @@ impl Pool {
     }
 
     pub(super) fn callable(&self) -> impl Iterator<Item = &Arc<Instance>> {
-        self.choice.iter().flat_map(Weighted::iter)
+        self.choice.iter().filter(|_| self.hold.pause.is_none()).flat_map(Weighted::iter)
     }
 
     /// Picks an instance, and counts a request to it.
     pub(super) fn pick(&mut self, now: Instant) -> Option<Arc<Instance>> {
-        let group = self.choice.draw(&mut self.rng)?;
+        let group = self.choice.draw(&mut self.rng).filter(|_| self.hold.pause.is_none())?;
         let first = group.draw(&mut self.rng)?;
         let second = group.draw(&mut self.rng)?;
         let load = |instance: &Instance| self.requests.get(&instance.id).map_or(0, |open| open.count);
@@ -202,7 +260,7 @@ impl Pool {
             Some(open) if open.count > 1 => *open = Requests { count: open.count - 1, progress_at: now },
             _ => _ = self.requests.remove(id),
         }
-        self.reported.contains(id)
+        self.reported.contains(id) || self.hold.pause.is_some()
     }
 
     /// Prefers the other instances until the next check of this one.
@@ -252,6 +310,11 @@ impl Pool {
                 Code::Unavailable,
                 "the registry has not responded yet; check its addresses and that it runs",
             );
+        }
+        if self.hold.pause.is_some() {
+            let state = if self.hold.is_stopped() { "stopped" } else { "paused" };
+            let resume = command!("registryctl service resume {}", service);
+            return error(Code::Unavailable, &format!("an operator has {state} it; `{resume}` ends that"));
         }
         let nearest =
             self.entries.values().max_by_key(|it| (it.is_in_service(), !self.versions.bars(&it.instance)));

@@ -16,6 +16,9 @@ use crate::{Client, Update};
 /// The longest time until a check that is due or late is noticed.
 const TICK: Duration = Duration::from_millis(100);
 
+/// How often the results of the calls are reported.
+const RESULTS_INTERVAL: Duration = Duration::from_millis(500);
+
 /// The most health checks that run at once.
 const CHECKS_MAX: usize = 64;
 
@@ -39,7 +42,8 @@ pub(super) async fn run(shared: Arc<Shared>, client: Client, mut feed: Feed) {
         shared.participant.joined().await;
     }
     let mut inputs = vec![Input::Step(Box::new(first))];
-    let mut task = Task { shared, client, checks: JoinSet::new(), lookups: JoinSet::new() };
+    let mut task =
+        Task { shared, client, checks: JoinSet::new(), lookups: JoinSet::new(), reported_at: Instant::now() };
     loop {
         task.apply(inputs);
         inputs = vec![tokio::select! {
@@ -57,6 +61,7 @@ struct Task {
     client: Client,
     checks: JoinSet<Input>,
     lookups: JoinSet<Vec<String>>,
+    reported_at: Instant,
 }
 
 impl Task {
@@ -66,7 +71,13 @@ impl Task {
         for input in inputs {
             match input {
                 Input::Step(step) => {
-                    let Step { position, instances, settings, .. } = *step;
+                    let Step { position, instances, settings, pauses, .. } = *step;
+                    if let Some(mut update) = pauses
+                        && let Some(row) =
+                            update.rows.remove(&self.shared.service).or(update.reset.then_some(None))
+                    {
+                        pool.set_pause(row.as_ref().map(|row| &row.value[..]));
+                    }
                     if let Some(mut all) = settings {
                         pool.configure(all.services.remove(&self.shared.service).unwrap_or_default(), now);
                     }
@@ -88,6 +99,10 @@ impl Task {
                 let result = check::run(&check.instance).await;
                 Input::Checked(check, result)
             });
+        }
+        if let Some(results) = pool.results.as_mut().filter(|_| now >= self.reported_at + RESULTS_INTERVAL) {
+            self.reported_at = now;
+            self.shared.participant.report(|report| results.report(&self.shared.service, report));
         }
         self.shared.publish(&mut pool, now);
     }

@@ -42,15 +42,25 @@ pub(crate) async fn response_timeout(dispatcher: &Dispatcher, service: &str) -> 
     of_routes.max(of_setting).unwrap_or_default()
 }
 
+/// Returns whether a balancer has a body that is still moving at the draining `instance`.
+pub(crate) async fn has_moving_body(dispatcher: &Dispatcher, instance: &Instance) -> bool {
+    let is_own = |notice: &Notice| matches!(notice, Notice::MovingBody { id, .. } if *id == instance.id);
+    Box::pin(drain_notices(dispatcher, &instance.service)).await.iter().any(is_own)
+}
+
 /// Asks the balancers, because the registry does not know the routes in their files.
 async fn timeout_of_routes(dispatcher: &Dispatcher, service: &str) -> Option<Duration> {
-    let request = notices_request(Topic::Drains, Some(service));
-    let reports = dispatcher.call(request).await.ok()?.value.reports;
-    let timeouts = reports.iter().flat_map(notices).filter_map(|notice| match notice {
+    let timeouts = drain_notices(dispatcher, service).await.into_iter().filter_map(|notice| match notice {
         Notice::ResponseTimeout { timeout_ms, .. } => Some(Duration::from_millis(timeout_ms)),
         _ => None,
     });
     timeouts.max()
+}
+
+/// Returns none if the registry does not respond.
+async fn drain_notices(dispatcher: &Dispatcher, service: &str) -> Vec<Notice> {
+    let answer = dispatcher.call(notices_request(Topic::Drains, Some(service))).await;
+    answer.iter().flat_map(|answer| &answer.value.reports).flat_map(notices).collect()
 }
 
 async fn timeout_of_setting(dispatcher: &Dispatcher, service: &str) -> Option<Duration> {

@@ -12,7 +12,7 @@ use super::cursor::{Action, Cursor};
 use crate::deploys::participant::Shared;
 use crate::deploys::tables::{self, Row, TableUpdate};
 use crate::nodes::transport::watch_message::{StepPart, WatchMessage};
-use crate::{Error, Settings, Update};
+use crate::{Error, EventKind, Settings, Update};
 
 /// A point in the registry's log, with the revisions that it had there.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -145,7 +145,7 @@ impl Assembler {
         match cursor.take(message) {
             Action::Disconnect(why) => return Err(why),
             Action::Deliver(Update::Progress { .. }) | Action::Skip => {}
-            Action::Deliver(update) => self.next.instances.push(update),
+            Action::Deliver(update) => self.next.instances.push(expire_missed_ttls(update)),
         }
         if let Some(wire::SyncSettings { settings_revision, settings }) = settings {
             self.next.settings = Some(Settings::new(settings_revision, settings));
@@ -207,4 +207,18 @@ impl Assembler {
             };
         }
     }
+}
+
+/// Makes a missed TTL of Consul count as an expired lease. Both may only mean that the instance cannot reach the registry.
+fn expire_missed_ttls(mut update: Update) -> Update {
+    match &mut update {
+        Update::Reset { instances, .. } => instances.retain(|instance| !instance.has_missed_ttl()),
+        Update::Events { events, .. } => {
+            let missed =
+                events.iter_mut().filter(|it| it.kind == EventKind::Put && it.instance.has_missed_ttl());
+            missed.for_each(|event| event.kind = EventKind::Expire);
+        }
+        Update::Progress { .. } => {}
+    }
+    update
 }

@@ -5,18 +5,17 @@ use std::time::Duration;
 
 use clap::Args;
 use flux_client::tables::{RowWrite, Table};
-use flux_client::{Code, Error, Instance, ParticipantState, Role, Status, WriteOptions};
+use flux_client::{Code, Error, Instance, Role, Status, WriteOptions};
 use flux_input::command;
 use flux_records::drain::HostDrain;
 use flux_records::{FloatingAddress, host_of_url};
 use flux_session::flags::instance::Reason;
 use flux_session::flags::values::duration;
 use flux_session::output::{self, line, unix_ms};
-use flux_session::registry::host_list::{self, find};
+use flux_session::registry::host_list::find;
 use flux_session::{CliError, Session};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use proto::registry::v1 as wire;
-use proto::registry::v1::host_status::State;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -72,7 +71,6 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Drain) -> Result<(), 
     Box::pin(await_requests(&wait, &drain, (&host.name, revision), flags.deadline)).await?;
     wait.until(async || Box::pin(commands(wait.session, &drain)).await).await?;
     wait.until(async || Box::pin(duties(wait.session, host, flags.force)).await).await?;
-    warn_if_silent(session, &host.name).await;
     let text = format!(
         "{} is drained, and can be stopped; `{resume}` undoes that\n",
         host.name,
@@ -83,20 +81,6 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Drain) -> Result<(), 
     } else {
         text
     })
-}
-
-async fn warn_if_silent(session: &Session<'_>, name: &str) {
-    let is_off =
-        host_list::states(session).await.iter().any(|host| host.name == name && host.state() == State::Off);
-    let roster = Box::pin(session.client.participants()).await.map(|answer| answer.value).unwrap_or_default();
-    if is_off
-        || roster.iter().any(|balancer| balancer.name == name && balancer.state == ParticipantState::Lost)
-    {
-        session.log(&format!(
-            "warning: {name} is silent, so it now counts as off, and no old copy is kept for it; if it still runs, the \
-             requests at its balancer will fail"
-        ));
-    }
 }
 
 /// Waits until no balancer has a request at the instances of `host`, whose row has the given revision.

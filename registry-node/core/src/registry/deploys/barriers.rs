@@ -217,8 +217,11 @@ impl Registry {
             Either::Right((warning, wait)) => (wait.await, future::ready(warning).right_future()),
         };
         let Answer { header, mut value } = answer.map_err(in_doubt)?;
-        if value.holds {
-            value.warnings.extend(warning.await);
+        if value.holds
+            && let Some((warning, cache_time)) = warning.await
+        {
+            value.warnings.push(warning);
+            value.cache_time = cache_time;
         }
         Ok(Answer { header, value: Drained::Barrier(value) })
     }

@@ -162,9 +162,12 @@ fn a_ready_barrier_warns_if_no_route_selects_the_instance() {
 #[test]
 fn an_instance_with_less_traffic_is_listed_but_stays_ready() {
     let mut leader = Leader::new(0, &["p", "q"]);
-    let note = Problem { kind: ProblemKind::Notice, reason: "slow".to_owned() };
-    let problems = vec![(Table::Deploys, "web\ta".to_owned(), Some(note))];
-    let (ack, extension) = (leader.current("q"), Extension { problems, ..Extension::default() });
+    let notices = vec![flux_records::Notice::LessTraffic {
+        service: "web".into(),
+        id: "a".into(),
+        reason: "slow".into(),
+    }];
+    let (ack, extension) = (leader.current("q"), Extension { notices, ..Extension::default() });
     let (catalog, now) = (&leader.catalog, leader.now);
     let record = |tracker: &mut Tracker| tracker.acknowledge(catalog, &ack, now);
     assert!(leader.tracker.acknowledge_with(catalog, &ack, Some(&extension), record).is_ok());

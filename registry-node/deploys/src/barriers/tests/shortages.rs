@@ -121,7 +121,7 @@ fn unserved_routes_name_the_cause() {
         ),
         (
             &["a v1 primary sick", "b v1", "listener primary"],
-            "the route db at lb has no healthy instance with the tag primary: 503",
+            "the route db at lb has no healthy instance with the tag primary: sick",
         ),
         (&["a v1 primary ejected", "port primary"], ""),
         (&["a v1 primary", "share v2", "port primary"], ""),

@@ -25,7 +25,8 @@ pub(super) fn next(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>
     {
         return Next::WaitFor(format!("{host} to report"));
     }
-    let stop_time = if deploy.workers { timeout.max(JOB_TIME_MAX) } else { timeout };
+    // A job has this long to end, and so has a body that is still moving.
+    let stop_time = timeout.max(JOB_TIME_MAX);
     let may_wait = waited < stop_time + fleet.catalog.settings().min_drain(&rows.service) + BARRIER_MAX;
     if let Some(hosts) = stopping(deploy, view).filter(|_| !failpoints::is(Bug::DeployEndsEarly))
         && may_wait
@@ -174,7 +175,7 @@ fn summarise_other_tools(deploy: &mut Deploy, view: &DeployView<'_>) {
         ids.truncate(LIST_MAX);
     }
     deploy.to_stop = ids;
-    let callers = fleet.tracker.callers(fleet.service);
+    let callers = fleet.tracker.unjudged_callers(fleet.service);
     if !callers.is_empty() && deploy.undoes == 0 {
         deploy.note(format!("the requests of SDK callers were not judged: {}", callers.join(", ")));
     }

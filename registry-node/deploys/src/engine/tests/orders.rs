@@ -238,6 +238,7 @@ fn version_on_standby_does_not_count_as_serving() {
     world.succeeds(deploy("v2", DeployPlan { standby_ms: 600_000, ..plan() }));
     for (elsewhere, is_short) in [("v1", true), ("v2", false)] {
         world.register("b", elsewhere);
+        world.pass(SECOND);
         let shortages = world.tracker.shortages(&world.catalog, None, &["a".to_owned()].into());
         assert_eq!(shortages.iter().any(|shortage| shortage.need == Need::Service), is_short, "{elsewhere}");
     }
@@ -300,17 +301,12 @@ fn stop_first_stops_every_copy_before_it_starts_one() {
 #[test]
 fn a_rollback_before_the_new_version_has_started_brings_the_old_copies_back_without_a_barrier() {
     let mut world = World::supervised(&["a", "b"], &profile());
+    world.host("b").hangs = vec!["stop v1"];
     world.deploy("v2", DeployPlan { stop_first: true, ..plan() }).unwrap();
-    for _ in 0..100 {
-        if world.events.is_empty() {
-            world.tick();
-        }
-    }
-    world.host("b").is_silent = true;
-    world.pass(2 * SECOND);
+    world.pass(3 * SECOND);
     assert_eq!(world.events.join(", "), "a stop v1");
 
-    (world.applies_settings, world.host("b").is_silent) = (false, false);
+    (world.applies_settings, world.host("b").hangs) = (false, Vec::new());
     world.request(ROLL_BACK).unwrap();
     world.pass(2 * SECOND);
     assert!(world.events.contains(&"a start v1".to_owned()), "{:?}", world.events);

@@ -6,7 +6,7 @@
 use std::{net::IpAddr, sync::Arc};
 
 use axum::http::StatusCode;
-use registry_catalog::{InstanceId, Protocol, Record};
+use registry_catalog::{InstanceId, Protocol, Record, Spec};
 use registry_core::registry::{Consistency, Error};
 use registry_formats::consul::{Instance, quote};
 
@@ -77,6 +77,21 @@ pub async fn own(call: &Call) -> Result<Vec<Arc<Record>>, Failure> {
 pub async fn services(call: &Call, id: &str) -> Result<Matches, Failure> {
     let records = call.registry.find_foreign(Protocol::Consul, id, Consistency::Linearizable).await?.value;
     Ok(Matches { records, node: agent(call)?.to_string() })
+}
+
+/// Returns the registrations of `spec` from other addresses. One process listens at an `Address` and a port, so a client that
+/// repeats them with the same id has only moved, as a container or a CI job does.
+pub async fn same_instance_elsewhere(call: &Call, spec: &Spec) -> Result<Vec<Arc<Record>>, Failure> {
+    let id = spec.foreign.as_ref().map_or("", |foreign| &foreign.client_id);
+    let Matches { mut records, node } = services(call, id).await?;
+    records.retain(|record| {
+        let other = Instance::of(record);
+        (&record.spec.service, &record.spec.host, record.spec.port) == (&spec.service, &spec.host, spec.port)
+            && other.node() != node
+            && !other.address().is_empty()
+            && !other.is_external()
+    });
+    Ok(records)
 }
 
 /// Returns the instance that a read or a change of maintenance means by the service id `id`.

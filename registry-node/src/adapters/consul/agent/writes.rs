@@ -22,14 +22,19 @@ pub async fn register(State(consul): State<Consul>, call: Call, body: Body) -> R
     let replaces = call.query.flag("replace-existing-checks")?.unwrap_or(false);
     consul.permit_checks(&spec)?;
     let inherited = host::inherited(&call).await?;
+    let earlier = find::same_instance_elsewhere(&call, &spec).await?;
     let change = |stored: Option<&Spec>| {
-        let spec = match stored.filter(|_| !replaces) {
-            Some(stored) => &registration::keep_checks(&spec, stored, &limits)?,
-            None => &spec,
+        let spec = match (stored, earlier.first()) {
+            (Some(stored), _) if !replaces => &registration::keep_checks(&spec, stored, &limits)?,
+            (None, Some(earlier)) => &registration::continue_from(&spec, &earlier.spec, &limits)?,
+            _ => &spec,
         };
         Ok(Some(registration::add_checks(spec, inherited.as_slice(), &limits)?))
     };
     store::update(&call, &foreign.node, &foreign.client_id, change).await?;
+    for record in &earlier {
+        store::remove(&call, Instance::of(record).node(), &foreign.client_id).await?;
+    }
     store::align_weights(&call, &spec.service).await
 }
 

@@ -122,3 +122,22 @@ async fn a_hash_blocks(host: &Host) {
     let (changed, ()) = tokio::join!(host.get(&path), host.ok(REGISTER, json!({ "Name": "job", "Port": 2 })));
     assert!(changed["Port"] == 2 && changed["ContentHash"] != hash, "{changed}");
 }
+
+#[tokio::test]
+async fn registration_from_another_address_continues_the_same_instance() {
+    let adapters = Adapters::start(1, &[]).await;
+    let (first, second) = (Host::new(&adapters, 0, 2), Host::new(&adapters, 0, 3));
+    let service = |port: u16| json!({ "Name": "web", "ID": "a", "Address": "10.0.0.1", "Port": port, "Check": { "TTL": "1h" } });
+    let nodes =
+        async |filter: &str| column(&first, &format!("health/service/web{filter}"), "/Node/Node").await;
+    first.ok(REGISTER, service(80)).await;
+    first.put("check/pass/service:a").await;
+    second.ok(REGISTER, service(80)).await;
+    assert_eq!([nodes("").await, nodes("?passing").await], [json!(["127.0.0.3"]), json!(["127.0.0.3"])]);
+
+    second.put("service/maintenance/a?enable=true").await;
+    first.ok(REGISTER, service(80)).await;
+    assert_eq!([nodes("").await, nodes("?passing").await], [json!(["127.0.0.2"]), json!([])]);
+    second.ok(REGISTER, service(81)).await;
+    assert_eq!(nodes("").await, json!(["127.0.0.2", "127.0.0.3"]));
+}

@@ -52,6 +52,10 @@ impl Script {
             "portless" => event(EventKind::Put, instance(word).url("")),
             "heavy" => event(EventKind::Put, instance(word).weight(3 * crate::WEIGHT_DEFAULT)),
             "drain" => event(EventKind::Put, Instance { status: Status::Draining, ..instance(word) }),
+            "replace" => {
+                let marked = instance(word).meta(flux_records::wait::REPLACED_KEY, "true");
+                event(EventKind::Put, Instance { status: Status::Draining, ..marked });
+            }
             "delete" => event(EventKind::Delete, instance(word)),
             "expire" => event(EventKind::Expire, instance(word)),
             "reset" => {
@@ -232,5 +236,32 @@ fn error_names_the_cause() {
         script.run(steps);
         let error = script.pool.unavailable("pay");
         assert!(error.code() == code && error.to_string().contains(cause), "{steps}: {error}");
+    }
+}
+
+#[test]
+fn caller_that_reports_results_follows_the_steps_of_a_deploy() {
+    for (phase, expected) in [(DeployPhase::Trial, "a1"), (DeployPhase::Steps, "a1 b2")] {
+        let deploy =
+            DeployRouting { old_version: "1".into(), new_version: "2".into(), phase, ..Default::default() };
+        let mut script =
+            Script::new(ServiceSettings { traffic: shares(50), deploy: Some(deploy), ..Default::default() });
+        assert_eq!(script.run("put a1 b2"), "a1");
+        script.pool.expect_results(script.now);
+        assert_eq!(script.run("wait 1000"), expected);
+    }
+}
+
+#[test]
+fn pick_is_held_after_a_crash_or_a_replacement_but_not_after_a_drain() {
+    for (steps, seconds) in
+        [("refuse a1, doubt a1, wait 300", 15), ("delete a1", 15), ("replace a1", 120), ("drain a1", 0)]
+    {
+        let mut script = Script::new(ServiceSettings::default());
+        script.run("put a1");
+        assert_eq!(script.run(steps), "");
+        let is_held_after =
+            |seconds| script.pool.holds(script.now, script.now + Duration::from_secs(seconds));
+        assert_eq!((1..200).filter(|second| is_held_after(second - 1)).count() as u64, seconds, "{steps}");
     }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use failpoints::Bug;
-use flux_client::internal::{lengthen, response_timeout, retire, within};
+use flux_client::internal::{has_moving_body, lengthen, response_timeout, retire, within};
 use flux_client::{BarrierOutcome, BarrierReport, Code, Status, Unconfirmed};
 use flux_plan::Dismissal;
 use flux_records::Cause;
@@ -11,7 +11,7 @@ use flux_records::deadline::DrainDeadline;
 use flux_records::supervision::JOB_TIME_MAX;
 use flux_records::wait::{REPLACED_KEY, Succession};
 use flux_session::output::caveats;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{CopyRegistration, QUIET_TIME, Relation};
@@ -30,6 +30,9 @@ const DISMISSED_DRAIN_TIME: Duration = JOB_TIME_MAX;
 /// How long a copy keeps serving while the registry cannot confirm its drain, and the pause between two attempts.
 const REGISTRY_WAIT_MAX: Duration = Duration::from_hours(24);
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
+
+/// The time by which a drain is extended at once, while a body keeps moving.
+const EXTENSION_STEP: Duration = Duration::from_secs(5);
 
 /// The result of one attempt at a drain.
 enum Attempt {
@@ -87,7 +90,7 @@ impl CopyRegistration<'_, '_> {
             let may_wait =
                 !released.is_cancelled() && Instant::now() < end && !failpoints::is(Bug::DrainNotAwaited);
             let awaits_registry = drain.awaits_registry && may_wait;
-            match Box::pin(self.try_drain(Drain { awaits_registry, ..drain })).await {
+            match Box::pin(self.try_drain(Drain { awaits_registry, ..drain }, released)).await {
                 Attempt::Over(cut) => return cut,
                 Attempt::NotYet => sleep(RETRY_PAUSE).await,
             }
@@ -111,7 +114,7 @@ impl CopyRegistration<'_, '_> {
         instances.value.iter().all(|other| other.id == self.instance.id || other.status != Status::Up)
     }
 
-    async fn try_drain(&mut self, how: Drain) -> Attempt {
+    async fn try_drain(&mut self, how: Drain, released: &CancellationToken) -> Attempt {
         let Drain { awaits_registry, dismissal, blocks_slot, .. } = how;
         // The copy may be serving, and the drain needs a record of its own.
         if matches!(self.relation, Relation::Predecessor | Relation::Lapsed) {
@@ -134,7 +137,7 @@ impl CopyRegistration<'_, '_> {
         let succession = Succession::of(&self.instance.metadata).filter(|_| holds_requests);
         let limit = succession.map_or(Duration::MAX, Succession::drain_limit);
         let times = (self.launch.flags.deadline(), limit);
-        let client = &self.session.client;
+        let (client, began) = (&self.session.client, Instant::now());
         let (mut result, mut deadline) =
             Box::pin(retire(client, registration, times, force, &progress)).await;
         if dismissal.is_some()
@@ -148,6 +151,19 @@ impl CopyRegistration<'_, '_> {
                 result = Box::pin(retire(client, registration, (rest, limit), force, &progress)).await.0;
                 deadline = longest;
             }
+        }
+        // A deploy or restart has time, unless the user has set a deadline.
+        let is_replacement = || awaits_registry && dismissal.is_none() && !released.is_cancelled();
+        let longest = times.0.of_moving(DrainDeadline::EXTENDED_MAX).min(limit);
+        while is_replacement()
+            && deadline < longest
+            && result.as_ref().is_ok_and(|report| report.outcome == BarrierOutcome::TimedOut)
+            && Box::pin(has_moving_body(client, &self.instance)).await
+        {
+            let step = EXTENSION_STEP.min(longest - deadline);
+            let times = (DrainDeadline(Some(step)), step);
+            result = Box::pin(retire(client, registration, times, true, &progress)).await.0;
+            deadline += step;
         }
         result.iter().flat_map(caveats).for_each(|caveat| self.log(&caveat));
         let id = &self.instance.id;
@@ -175,6 +191,11 @@ impl CopyRegistration<'_, '_> {
             }
             Ok(report) => {
                 self.log(&format!("drained: {report}"));
+                if is_replacement() && !how.has_successor && began.elapsed() < report.cache_time {
+                    let time = humantime::format_duration(report.cache_time);
+                    self.log(&format!("the drain lasts {time}, so that the caches of those clients expire"));
+                    released.run_until_cancelled(sleep_until(began + report.cache_time)).await;
+                }
                 attempt = Attempt::Over((report.cut > 0).then_some(Cut::ByBalancers(report.cut)));
             }
             // Another process has the id, so the registry cannot tell when the requests of this one end.
