@@ -165,7 +165,7 @@ const FLAG_GROUPS: [(&str, &[&str]); 9] = [
             "any-listener",
         ],
     ),
-    ("Stopping", &["drain", "deadline", "stop-signal", "grace"]),
+    ("Stopping", &["drain", "deadline", "wait-time", "stop-signal", "grace"]),
     ("Permissions and limits", &["user", "writable", "memory", "grant", "pass-credentials"]),
     (
         "Registration",

@@ -311,7 +311,7 @@ fn balancer_keeps_its_tcp_ports_and_the_policy_that_a_rollback_has_removed() {
         machine.await_voters(1).await;
         machine.ctl("service set kept --route kept.test/new").await.ok();
         eventually("the balancer has read the registry's routes", TIMEOUT, async || {
-            machine.read("var/lib/flux-balancer/routes-first.json").contains("/new")
+            machine.read("var/lib/flux-balancer/endpoints-first.json").contains("/new")
         })
         .await;
         let (_, response) = get(&machine, "guarded.test").await.expect("the balancer responds");

@@ -2,7 +2,7 @@
 //!
 //! - True: after exit code 0, only the winning version runs and responds, with the current variables. The hosts and
 //!   balancers that the result names are exempt.
-//! - True: the result names a stopped balancer, and no copy is kept for one that cannot have known it.
+//! - True: the result names a stopped balancer.
 //! - P3: a host stops its old version only after the new one is recorded.
 //! - P8: without faults, a version that fails every request is not promoted once it has been judged.
 
@@ -132,22 +132,13 @@ impl Claim<'_> {
         let is_left = |copy: &&Process| {
             let is_loser = copy.service == self.service && copy.version == loser;
             let is_running = copy.runs_at(end) && copy.runs_at(end + NOTICE);
-            is_loser && is_running && !is_exempt(copy.host) && !self.may_be_kept(copy)
+            is_loser && is_running && !is_exempt(copy.host)
         };
         if let Some(copy) = self.log.copies.iter().find(is_left) {
             let what =
                 format!("at {}, {} exited with 0, but {copy} was still running", At(end), self.command);
             verdicts.report("True", Some(self.command.during.clone()), what);
         }
-    }
-
-    /// Returns whether the result names a balancer that may know `copy`.
-    fn may_be_kept(&self, copy: &Process) -> bool {
-        let life = copy.started..self.command.during.end;
-        let was_stopped = |host: Host| {
-            self.log.faults.iter().any(|fault| known_stopped(self.log, fault, &life) == Some(host))
-        };
-        self.command.named.iter().any(|role| matches!(role, Role::Balancer(host) if !was_stopped(*host)))
     }
 
     fn check_stopped_balancers(&self, verdicts: &mut Verdicts) {

@@ -258,13 +258,14 @@ fn faults_of_the_registry_excuse_no_failed_request() {
 }
 
 #[test]
-fn deploy_may_leave_a_lost_balancer_behind_only_when_told_to() {
-    let site = Site::new().cut(10..60, Role::Node(1), Role::Balancer(1)).failed(45);
-    site.clone().deployed("v2", "deploy").gives("Served");
-    site.clone().deployed("v2", "deploy --ignore-lost-balancers").gives("Served");
-    site.clone().deployed("v2", "deploy --stop-first").gives("Served");
-    site.deployed("v2", "deploy --stop-first --ignore-lost-balancers").gives("BalancerIgnored");
-    Site::new().deployed("v2", "deploy --stop-first --ignore-lost-balancers").failed(41).gives("Served");
+fn balancer_that_misses_a_drain_may_fail_only_as_after_a_crash() {
+    let failed = |at| Site::new().cut(10..60, Role::Node(1), Role::Balancer(1)).failed(at);
+    failed(39).deployed("v2", "deploy").gives("DrainMissed");
+    failed(45).deployed("v2", "deploy").gives("Served");
+    failed(55).deployed("v2", "deploy").gives("Served");
+    failed(45).deployed("v2", "deploy --stop-first").gives("Served");
+    failed(55).deployed("v2", "deploy --stop-first").gives("DrainMissed");
+    Site::new().deployed("v2", "deploy").failed(39).gives("Served");
 }
 
 #[test]
@@ -275,35 +276,36 @@ fn crash_of_a_copy_excuses_a_post_and_the_wait_for_its_replacement() {
     with_other.clone().delivered(20, WEB_1).gives("Served");
     with_other.clone().delivered(20, WEB_2).delivered(20, WEB_1).gives("CopyCrashed");
     with_other.such_that(|request| request.kind = Kind::Post).gives("CopyCrashed");
-    crashed.clone().failed(25).gives("CopyCrashed");
+    crashed.clone().failed(25).gives("Served");
+    crashed.clone().failed(25).lasting(10).gives("CopyCrashed");
     let upload =
-        crashed.clone().failed(25).served(26, WEB_2).served(24, WEB_2).of_kind(Kind::Upload).lasting(6);
-    upload.clone().delivered(24, WEB_2).gives("Served");
-    upload.delivered(30, WEB_2).gives("CopyCrashed");
-    crashed.clone().copy(Web, 1, "v1", 22).served(23, 3).failed(25).gives("Served");
-    let mut replaced_at_once = crashed.clone().copy(Web, 1, "v1", 21).served(21, 3).served(23, 3).failed(22);
-    replaced_at_once.gives("Served");
-    replaced_at_once.0.copies[3].port = replaced_at_once.0.copies[WEB_1].port;
-    replaced_at_once.gives("CopyCrashed");
-    let later = replaced_at_once.served(24, 3).failed(25);
+        crashed.clone().failed(35).served(36, WEB_2).served(34, WEB_2).of_kind(Kind::Upload).lasting(6);
+    upload.clone().delivered(34, WEB_2).gives("Served");
+    upload.delivered(40, WEB_2).gives("CopyCrashed");
+    crashed.clone().copy(Web, 1, "v1", 22).served(23, 3).failed(35).gives("Served");
+    let mut replaced = crashed.clone().copy(Web, 1, "v1", 34).served(34, 3).served(36, 3).failed(35);
+    replaced.gives("Served");
+    replaced.0.copies[3].port = replaced.0.copies[WEB_1].port;
+    replaced.gives("CopyCrashed");
+    let later = replaced.served(37, 3).failed(38);
     later.gives("Served CopyCrashed");
     let slow_link = Effect::Links(Damage::Delay { ms: 1500 }, vec![(Role::Node(1), Role::Balancer(1))]);
     later.fault(10..60, slow_link).gives("CopyCrashed");
     let mut unregistered =
-        crashed.clone().fault(19..35, Effect::ExpiredToken(Role::Services(1))).copy(Web, 1, "v1", 22);
-    unregistered.clone().served(25, 3).failed(31).gives("Served");
+        crashed.clone().fault(19..40, Effect::ExpiredToken(Role::Services(1))).copy(Web, 1, "v1", 22);
+    unregistered.clone().served(25, 3).failed(36).gives("Served");
     unregistered.0.copies[3].port = unregistered.0.copies[WEB_1].port;
-    unregistered.clone().served(25, 3).failed(31).gives("CopyCrashed");
-    unregistered.clone().served(30, 3).served(32, 3).failed(31).gives("CopyCrashed");
+    unregistered.clone().served(25, 3).failed(36).gives("CopyCrashed");
+    unregistered.clone().served(35, 3).served(37, 3).failed(36).gives("CopyCrashed");
     // The replacement of a copy that has crashed beside it has an expiring record too.
     let mut both = unregistered.copy(Web, 1, "v1", 0).crash(4, 20).copy(Web, 1, "v1", 22);
-    both.clone().served(25, 3).served(25, 5).failed(31).gives("Served");
+    both.clone().served(25, 3).served(25, 5).failed(36).gives("Served");
     both.0.copies[5].port = both.0.copies[4].port;
-    both.served(25, 3).served(25, 5).failed(31).gives("CopyCrashed");
+    both.served(25, 3).served(25, 5).failed(36).gives("CopyCrashed");
     crashed.clone().failed(50).gives("Served");
     crashed.cut(22..60, Role::Balancer(1), Role::Node(1)).failed(50).gives("CopyCrashed");
-    Site::new().stop(WEB_1, 20).failed(25).gives("Served");
-    Site::new().fault(20..21, Effect::KillCopies(Web, 1)).stop(WEB_1, 20).failed(25).gives("CopyCrashed");
+    Site::new().stop(WEB_1, 20).failed(35).gives("Served");
+    Site::new().fault(20..21, Effect::KillCopies(Web, 1)).stop(WEB_1, 20).failed(35).gives("CopyCrashed");
 }
 
 #[test]
@@ -712,10 +714,10 @@ fn pick_fails_only_after_waiting_for_a_service_without_copies() {
             .failed_call(at, None)
             .lasting(5)
     };
-    rewound(35, 70).gives("HoldProlonged");
+    rewound(35, 70).gives("Ordered");
     rewound(41, 70).gives("Served");
     rewound(35, 80).gives("Served");
-    for (copied, expected) in [(45, "HoldProlonged"), (61, "Served")] {
+    for (copied, expected) in [(45, "Ordered"), (61, "Served")] {
         let site = Site::new().deployed("v2", "deploy --stop-first");
         let site = site.copy(Web, 1, "v3", 51).copy(Web, 2, "v3", 51).stop(3, 59).stop(4, 59);
         let site = site.promote(50..60, Action::Deploy(Web), "deploy", ("v2", "v3"));

@@ -81,7 +81,7 @@ fn only_an_order_may_take_the_last_copy() {
 #[test]
 fn crash_does_not_excuse_a_guarded_drain_of_the_survivor() {
     let killed = |at| Site::new().fault(at..40, Effect::Crash(vec![Role::Services(1)])).stop(WEB_1, at);
-    let drained = |at, line| killed(at).served(19, WEB_2).drain_host(20, 2, line).failed(27);
+    let drained = |at, line| killed(at).served(19, WEB_2).drain_host(20, 2, line).failed(27).lasting(10);
     drained(10, "hosts drain").gives("Served");
     drained(10, "hosts drain --force").gives("CopyCrashed");
     drained(19, "hosts drain").gives("CopyCrashed");
@@ -176,7 +176,8 @@ fn tcp_port_depends_only_on_the_primary() {
     let restored = ordered().set_status(20, PRIMARY, "up");
     restored.set_status(40, PRIMARY, "drain --wait").not_connected(60).gives("Served");
     site().crash(PAY, 20).not_connected(25).gives("Served");
-    site().crash(PRIMARY, 20).not_connected(25).gives("CopyCrashed");
+    site().crash(PRIMARY, 20).not_connected(25).gives("Served");
+    site().crash(PRIMARY, 20).not_connected(35).gives("CopyCrashed");
     site().cut(10..40, Role::Services(2), Role::Node(1)).not_connected(25).gives("LeaseExpired");
     site().cut(10..40, Role::Services(2), Role::Node(1)).not_connected(12).gives("Served");
     site().cut(10..40, Role::Services(1), Role::Node(1)).not_connected(25).gives("Served");
@@ -188,12 +189,12 @@ fn only_host_may_be_killed_between_two_copies() {
     let killed = |host| {
         Site::with_primary().stop(PRIMARY, 18).fault(20..40, Effect::Crash(vec![Role::Services(host)]))
     };
-    killed(2).not_connected(25).gives("CopyCrashed");
+    killed(2).not_connected(35).gives("CopyCrashed");
     killed(2).not_connected(19).gives("Served");
     killed(2).not_connected(90).gives("Served");
-    killed(2).copy(Pay, 2, "v1", 19).not_connected(25).gives("Served");
+    killed(2).copy(Pay, 2, "v1", 19).not_connected(35).gives("Served");
     killed(2).copy(Pay, 2, "v1", 41).connected(43, PRIMARY + 1).not_connected(45).gives("Served");
-    killed(1).not_connected(25).gives("Served");
+    killed(1).not_connected(35).gives("Served");
 }
 
 #[test]
@@ -222,7 +223,7 @@ fn another_program_gets_requests_only_until_the_lease_ends() {
 }
 
 #[test]
-fn rollback_cuts_only_the_open_requests_of_a_lost_balancer_at_the_new_copies() {
+fn rollback_cuts_only_the_open_requests_of_a_lost_balancer() {
     let rolled_back = |copy| {
         let site = Site::new().copy(Web, 1, "v2-fails", 31).stop(copy, 39);
         let site = site.promote(30..40, Action::Deploy(Web), "deploy v2-fails", ("v1", "v2-fails"));
@@ -230,30 +231,26 @@ fn rollback_cuts_only_the_open_requests_of_a_lost_balancer_at_the_new_copies() {
         site.ended(37..39, Kind::LongAnswer, Ending::Broken).such_that(|request| request.copy = Some(copy))
     };
     let lost = |site: Site| site.cut(10..60, Role::Node(1), Role::Balancer(1));
-    lost(rolled_back(3)).gives("BalancerIgnored");
-    lost(rolled_back(WEB_1)).gives("Whole");
+    lost(rolled_back(3)).gives("DrainMissed");
     rolled_back(3).gives("Whole");
 }
 
 #[test]
-fn old_copies_are_kept_for_a_stopped_balancer_if_they_can_be() {
+fn stopped_balancer_reaches_the_copies_of_a_deploy_that_it_has_missed() {
     let stopped = || Site::new().stopped(10..50);
     stopped().refused(40).gives("BalancerRestarted");
     let returned = || stopped().cut(49..70, Role::Balancer(1), Role::Node(1)).failed(60);
     returned().deployed("v2", "deploy").naming_balancer().gives("Served");
-    returned().deployed("v2", "deploy --stop-first").naming_balancer().gives("BalancerIgnored");
-    returned().drain_host(5, 1, "hosts drain").deployed("v2", "deploy").gives("BalancerIgnored");
+    returned().deployed("v2", "deploy --stop-first").naming_balancer().gives("Served");
+    returned().drain_host(5, 1, "hosts drain").deployed("v2", "deploy").gives("Served");
 }
 
 #[test]
-fn deploy_names_a_stopped_balancer_and_keeps_only_what_it_knew() {
+fn deploy_names_a_stopped_balancer_and_keeps_no_copy_for_it() {
     let deployed = || Site::new().stopped(10..90).deployed("v2", "deploy");
     deployed().gives("True");
-    deployed().naming_balancer().stop(WEB_1, 95).gives("");
-    let again = deployed().naming_balancer().copy(Web, 1, "v3", 51).copy(Web, 2, "v3", 51).stop(4, 59);
-    let again = again.promote(50..60, Action::Deploy(Web), "deploy", ("v2", "v3")).naming_balancer();
-    again.gives("True");
-    again.stop(3, 59).gives("");
+    deployed().naming_balancer().gives("");
+    deployed().naming_balancer().stop(WEB_1, 95).gives("True");
 }
 
 #[test]
