@@ -10,8 +10,8 @@ use super::*;
 const TOP_LEVEL: &str = "top level";
 
 /// Keys whose default is described in words because no single value expresses it.
-const DEFAULTS_IN_WORDS: [&str; 6] =
-    ["dir", "hashBalanceFactor", "registryRoutes", "routes", "stateDir", "workers"];
+const DEFAULTS_IN_WORDS: [&str; 7] =
+    ["bodyIdleTimeout", "dir", "hashBalanceFactor", "registryRoutes", "routes", "stateDir", "workers"];
 
 /// The pages of the manual that show balancer configuration.
 const PAGES: [&str; 7] = [

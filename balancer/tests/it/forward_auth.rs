@@ -100,6 +100,7 @@ async fn service_is_told_the_real_request_without_its_body() {
         x-forwarded-method: POST
         x-forwarded-proto: http
         x-forwarded-host: shop.example
+        x-forwarded-port: 80
         x-forwarded-uri: /admin/?q=%2F
         x-forwarded-for: 127.0.0.1
         x-real-ip: 127.0.0.1

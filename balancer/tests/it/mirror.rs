@@ -48,7 +48,8 @@ async fn mirror_gets_the_same_request_and_its_response_is_discarded() {
     assert_eq!(
         shadow.text(),
         "POST /cart?x=1 HTTP/1.1\r\nhost: inside\r\nx-forwarded-proto: http\r\nx-real-ip: 127.0.0.1\r\ncontent-length: 3\r\n\
-         x-forwarded-for: 127.0.0.1\r\nx-forwarded-host: shop.example\r\nx-request-id: 7\r\n\r\none"
+         x-forwarded-for: 127.0.0.1\r\nx-forwarded-host: shop.example\r\nx-forwarded-port: 80\r\n\
+         x-request-id: 7\r\n\r\none"
     );
 
     let chunked = b"POST / HTTP/1.1\r\nhost: a\r\nconnection: close\r\ntransfer-encoding: chunked\r\n\r\n\

@@ -190,6 +190,8 @@ async fn pause_of_an_operator_keeps_new_connections_from_a_draining_copy() {
     system.client().await;
     pauses::set(&system.registry, "db", pauses::paused(60_000)).await;
     system.is_paused = true;
+    // The balancer examines such a copy every 100 ms, and the pause must last until then.
+    tokio::time::sleep(Duration::from_millis(500)).await;
     system.assert_next_connection_waits().await;
     assert_eq!(open.query().await, "old");
 }

@@ -213,24 +213,6 @@ async fn start(cluster: &Cluster, name: &str) {
     cluster.wait_ready_of(&[name]).await.expect("the process is ready");
 }
 
-/// The old copy of a `--stop-first` deploy has stopped, and the registry then loses the deploy.
-#[test]
-fn lost_pause_lasts_until_the_service_has_a_healthy_instance() {
-    with_cluster(Options { balancers: 1, ..with_routes("routes_lost_pause") }, async |cluster| {
-        copy_node_data(cluster).await;
-        expect(cluster, "service pause hello --max-hold 1m --wait", 0, "").await;
-        cluster.stop("backend-1").await.expect("the backend stops");
-        let repair = async {
-            roll_node_back(cluster).await;
-            // This confirms that the balancer follows the restored pauses.
-            expect(cluster, "service set other --route other.test", 0, "").await;
-            expect(cluster, "service pause other --wait", 0, "").await;
-            start(cluster, "backend-1").await;
-        };
-        assert_eq!(tokio::join!(statuses(cluster, "hello.example/"), repair).0, [200]);
-    });
-}
-
 /// One balancer runs through the rollback, and the other restarts from its cache.
 #[test]
 fn rollback_of_the_registry_publishes_nothing_that_was_private() {

@@ -34,7 +34,7 @@ fn default_flags_are_stable() {
             },
             snapshot_every: 10000,
             log_keep: 1000,
-            feature_level: 10,
+            feature_level: 11,
             limits: Limits {
                 ttl_min: 3s,
                 ttl_max: 3600s,

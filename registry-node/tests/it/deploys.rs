@@ -220,7 +220,9 @@ async fn concurrent_drains_keep_min_ready() {
     assert_eq!(waiting.await.expect("no panic")["outcome"], "CONFIRMED");
 
     // An instance that is not ready drains at once, and so does a forced one.
-    balancer.acknowledge(node, obstacle("new", "NOT_READY", "health check got 503")).await;
+    let mut failing = obstacle("new", "NOT_READY", "health check got 503");
+    failing["obstacles"][0]["cause"] = "bad_status".into();
+    balancer.acknowledge(node, failing).await;
     peek(node, "new", "drain").await;
     ok("POST", format!("{node}/v1/instances/{second}/drain"), json!({ "deadlineMs": 0, "force": true }))
         .await;

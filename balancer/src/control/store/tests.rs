@@ -166,7 +166,7 @@ fn written_format_suits_older_balancers() {
         {"id":"silent","service":"web","url":"http://a:1","health_path":"","weight":100,"zone":"","version":"","probe":null,"probe_service":"","intent":"serve","incarnation":0},
         {"id":"http1","service":"web","url":"http://a:1","health_path":"","weight":100,"zone":"","version":"","probe":null,"probe_service":"","protocol":"http1","intent":"serve","incarnation":0},
         {"id":"h2c","service":"web","url":"http://a:1","health_path":"","weight":100,"zone":"","version":"","probe":null,"probe_service":"","protocol":"h2c","intent":"serve","incarnation":0},
-        {"id":"grpc","service":"web","url":"http://a:1","health_path":"","weight":100,"zone":"","version":"","probe":"grpc","probe_service":"","protocol":"h2c","intent":"serve","incarnation":0}]}"#]]
+        {"id":"grpc","service":"web","url":"http://a:1","health_path":"","weight":100,"zone":"","version":"","probe":"grpc","probe_service":"","protocol":"h2c","intent":"serve","incarnation":0}],"routes":{}}"#]]
     .assert_eq(&written.replace(r#"{"id""#, "\n{\"id\""));
     assert_eq!(store.load().unwrap().unwrap().records, records);
 }

@@ -132,6 +132,7 @@ fn client_is_appended_once_to_x_forwarded_for() {
             X-Forwarded-Proto: https
             x-forwarded-for: 1.1.1.1, 2.2.2.2, 3.3.3.3, 10.0.0.9
             x-forwarded-host: a
+            x-forwarded-port: 80
             x-request-id: from-the-edge"#]],
     );
 }
@@ -165,6 +166,7 @@ fn hop_by_hop_headers_are_dropped() {
             content-length: 5
             x-forwarded-for: 10.0.0.9
             x-forwarded-host: a
+            x-forwarded-port: 80
             x-request-id: a"#]],
     );
 }

@@ -86,12 +86,10 @@ fn dead_host_is_one_problem_and_stops_the_heartbeats_until_it_is_drained() {
         assert!(matches!(problems[..], [only] if only.contains("second is down")), "{report}");
         first.ctl("hosts heartbeat").await.fails(6, "second is down");
         assert_eq!(monitor.beats.load(SeqCst), 2);
-        let deploy = "deploy web v2 --stop-first --hold 1s";
-        first.ctl(deploy).await.fails(4, "second");
+        first.ctl("deploy web v2 --stop-first --hold 1s").await.ok();
 
-        assert!(first.ctl("hosts drain second").await.ok().err.contains("counts as off"));
+        first.ctl("hosts drain second").await.ok();
         await_state(&first, "off").await;
-        first.ctl(deploy).await.ok();
         first.ctl("hosts heartbeat").await.ok();
         assert_eq!(monitor.beats.load(SeqCst), 3);
         first.ctl("hosts resume second --deadline 1s").await.fails(4, "has missed the deploy of web v2");

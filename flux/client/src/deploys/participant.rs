@@ -3,6 +3,7 @@
 pub mod attempts;
 mod following;
 mod notices;
+pub(crate) mod position;
 mod report;
 mod tables;
 

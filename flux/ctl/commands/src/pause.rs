@@ -160,7 +160,7 @@ fn describe_loss(old: &Value, new: &wire::SetPauseRequest) -> Option<String> {
         .then(|| format!("this stop replaces the earlier one, which had {}", lost.join(" and ")))
 }
 
-/// Refuses a name that has neither instances, routes, a TCP port nor a pause. A misspelt name would be confirmed at once, while the
+/// Refuses a name that has neither instances, placements, routes, a TCP port nor a pause. A misspelt name would be confirmed at once, while the
 /// real service kept its traffic.
 async fn require_known(session: &Session<'_>, service: &str) -> Result<(), CliError> {
     let failed = |error| CliError::call(format!("cannot read {service:?}"), error);
@@ -170,6 +170,7 @@ async fn require_known(session: &Session<'_>, service: &str) -> Result<(), CliEr
         Ok::<_, CliError>(settings.services.get(service).is_some_and(|own| own.calls.tcp_port > 0))
     };
     if has_instances
+        || !Box::pin(session.client.placements(Some(service))).await.map_err(failed)?.value.is_empty()
         || Box::pin(has_tcp_port()).await?
         || read(session, service).await.map_err(failed)?.is_some()
         || !expired::read(&session.client, Some(service)).await.is_empty()

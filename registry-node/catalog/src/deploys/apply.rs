@@ -128,7 +128,7 @@ impl Catalog {
         };
         let mut revealed = Vec::new();
         for (service, before, after) in changes {
-            self.replay_holds(&service, &before.orders, &after.orders);
+            self.replay_holds(&service, before.orders.holds(), after.orders.holds());
             if (before.shares(), &before.running, before.orders.standby())
                 != (after.shares(), &after.running, after.orders.standby())
             {

@@ -108,3 +108,20 @@ impl ServiceOrders {
         (self.step, self.first, self.stops_old, self.turn) = (StartStep::None, None, false, None);
     }
 }
+
+impl ServiceOrders {
+    /// Ends the pauses that a leader of 0.1.6 or earlier has ordered, and returns whether there was one.
+    pub fn end_holds(&mut self) -> bool {
+        let had_any = self.has_holds();
+        (self.paused, self.has_gap) = (false, false);
+        had_any
+    }
+
+    pub(crate) fn has_holds(&self) -> bool {
+        self.holds().contains(&true)
+    }
+
+    pub(crate) fn holds(&self) -> [bool; 2] {
+        [self.paused, self.has_gap]
+    }
+}

@@ -3,7 +3,6 @@
 
 use crate::{
     Catalog, Outcome, ServiceName,
-    deploys::ServiceOrders,
     tables::{RowChange, RowWrite, Table},
 };
 
@@ -18,33 +17,13 @@ pub fn is_leftover_hold(row: &[u8]) -> bool {
     row == HOLD
 }
 
-impl ServiceOrders {
-    /// Ends such pauses, and returns whether there was one.
-    pub fn end_holds(&mut self) -> bool {
-        let had_any = self.has_holds();
-        self.paused = false;
-        self.has_gap = false;
-        had_any
-    }
-
-    pub(crate) fn has_holds(&self) -> bool {
-        self.paused || self.has_gap
-    }
-}
-
 impl Catalog {
-    /// Applies a change of a service's orders to the table `pauses`.
-    pub(crate) fn replay_holds(
-        &mut self,
-        service: &ServiceName,
-        before: &ServiceOrders,
-        after: &ServiceOrders,
-    ) {
-        if before.paused != after.paused {
-            self.set_hold(service.as_str(), after.paused);
-        }
-        if before.has_gap != after.has_gap {
-            self.set_hold(&format!("{service}{GAP_SUFFIX}"), after.has_gap);
+    /// Applies a change of a service's orders `paused` and `has_gap` to the table `pauses`.
+    pub(crate) fn replay_holds(&mut self, service: &ServiceName, before: [bool; 2], after: [bool; 2]) {
+        for (index, suffix) in ["", GAP_SUFFIX].into_iter().enumerate() {
+            if before[index] != after[index] {
+                self.set_hold(&format!("{service}{suffix}"), after[index]);
+            }
         }
     }
 

@@ -20,9 +20,13 @@ struct Site {
 
 impl Site {
     fn after(script: &str) -> Site {
+        Site::at_level(FEATURE_LEVEL, script)
+    }
+
+    fn at_level(level: u32, script: &str) -> Site {
         let label = SlotLabel { supervisor: 1, slot: 0, run: 1, status: "up", weight: 100 };
         let mut site = Site { catalog: Catalog::default(), label };
-        site.apply(Command::SetFeatureLevel { level: FEATURE_LEVEL });
+        site.apply(Command::SetFeatureLevel { level });
         for line in script.split("; ") {
             match line {
                 "reboot" => site.label.run += 1,
@@ -184,8 +188,10 @@ fn restored_row_applies_to_the_registered_copies() {
 
 #[test]
 fn bytes_of_level_10_are_frozen() {
-    let site =
-        Site::after("start 1a; weigh 1a; drain 1a; try 2; start 2a; maintain 2a; retire 1a; expire 1a");
+    let site = Site::at_level(
+        10,
+        "start 1a; weigh 1a; drain 1a; try 2; start 2a; maintain 2a; retire 1a; expire 1a",
+    );
     let proposal = Proposal::new(site.command("retire 2a"), Arc::default());
     let bytes = encode_proposal(&proposal);
     assert_eq!(decode_proposal(&bytes), Ok(proposal));

@@ -66,16 +66,19 @@ impl Registry {
         self.while_valid(Box::pin(core.await_table(barrier, timeout))).await
     }
 
-    /// Lists the participants, each with the problems in `table` under `prefix` and the `notices` that the caller may see.
+    /// Lists the participants, each with the problems in `table` under `prefix` and the notices of `topic` that the
+    /// caller may see. With `service`, only the notices about that service are listed.
     pub async fn reports(
         &self,
         table: Option<Table>,
         prefix: &str,
-        notices: Option<NoticeFilter>,
+        topic: Option<Topic>,
+        service: Option<&ServiceName>,
     ) -> Result<Answer<Vec<ParticipantReport>>, Error> {
-        let has_certificates = notices.as_ref().is_some_and(|filter| filter.topic == Topic::Certificates);
-        let subject = has_certificates.then_some(Table::Certificates).or(table);
-        let core = self.authorize("list_reports", self.need_for_reports(subject))?;
+        let subject = (topic == Some(Topic::Certificates)).then_some(Table::Certificates).or(table);
+        let need = service.map_or_else(|| self.need_for_reports(subject), |name| Need::read(Some(name)));
+        let core = self.authorize("list_reports", need)?;
+        let notices = topic.map(|topic| NoticeFilter { topic, service: service.map(ToString::to_string) });
         let mut answer = core.reports(table, prefix, notices).await?;
         answer.value.retain(|report| {
             report.status.service.as_ref().is_none_or(|service| self.may_see_participant(Some(service)))

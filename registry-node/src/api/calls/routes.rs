@@ -3,6 +3,7 @@
 
 mod listing;
 
+use flux_records::Topic;
 use flux_routes::{Shorthand, StoredRoute};
 use proto::registry::v1 as pb;
 use registry_catalog::{
@@ -57,9 +58,15 @@ pub async fn set_routes(
         routes.iter().enumerate().map(validate).collect::<Result<Vec<_>, _>>()
     };
     let routes = registry.run_blocking(validate).await??;
-    // Balancers report the routes of their files and of tags as notices.
-    let other_sources = listing::other_sources(Some(&service));
-    let request = RoutesRequest { service, routes, add, share_host, allow_public, add_removed, dry_run };
+    let request = RoutesRequest {
+        service: service.clone(),
+        routes,
+        add,
+        share_host,
+        allow_public,
+        add_removed,
+        dry_run,
+    };
     let answer = registry.set_routes(request, caller).await?;
     let mut response = pb::SetRoutesResponse::default();
     (response.header, response.routes_revision) = (Some(header(&answer.header)), answer.value.revision);
@@ -67,8 +74,11 @@ pub async fn set_routes(
         (answer.value.added, answer.value.changed, answer.value.removed);
     response.warnings = [answer.value.skipped.clone(), answer.value.warnings].concat();
     response.skipped = answer.value.skipped;
+    // Balancers report the routes of their files and of tags as notices.
     // The change has been made, so a failure here must not fail the call.
-    if !clear_routes && let Ok(reports) = registry.reports(None, "", Some(other_sources)).await {
+    if !clear_routes
+        && let Ok(reports) = registry.reports(None, "", Some(Topic::Routes), Some(&service)).await
+    {
         // At a boot, the supervisors may come before the balancer, whose settings are then unknown.
         let awaits_balancer = !reports.value.iter().any(listing::is_present)
             && Box::pin(registry.absent_balancers()).await.is_ok_and(|absent| !absent.value.is_empty());
@@ -98,8 +108,9 @@ pub async fn list_routes(
         limit: limit + 1,
     };
     let Answer { header: read, value: mut rows } = client.registry.routes(query.clone()).await?;
-    let other_sources = Some(listing::other_sources(query.service.as_ref()));
-    let reports = client.registry.reports(Some(Table::Routes), &query.prefix(), other_sources).await?.value;
+    let (prefix, service) = (query.prefix(), query.service.as_ref());
+    let reports =
+        client.registry.reports(Some(Table::Routes), &prefix, Some(Topic::Routes), service).await?.value;
     let mut response = pb::ListRoutesResponse { header: Some(header(&read)), ..Default::default() };
     if rows.len() > limit {
         rows.truncate(limit);

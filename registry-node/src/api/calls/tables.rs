@@ -9,13 +9,13 @@ use flux_records::{Notice, Topic};
 use proto::{backup::KEYS_TABLE, registry::v1 as pb};
 use registry_catalog::tables::{RowWrite, Table, WRITES_MAX};
 use registry_core::registry::{Answer, Error, RowsRequest};
-use registry_deploys::barriers::{NoticeFilter, Problem, ProblemKind, TableBarrier};
+use registry_deploys::barriers::{Problem, ProblemKind, TableBarrier};
 
 pub use self::sync::{over_grpc as sync_over_grpc, over_rest as sync_over_rest};
 use super::client::Client;
 use crate::api::convert::{
     barriers::{acknowledgement, deadline, receipt, unconfirmed, verdict},
-    header, invalid,
+    header, invalid, service_filter,
 };
 
 /// Maximum duration of a long poll. A longer `wait_ms` is shortened.
@@ -126,15 +126,13 @@ pub async fn list_reports(
 ) -> Result<pb::ListReportsResponse, Error> {
     let table = Some(&request.table).filter(|name| !name.is_empty()).map(|name| name.parse()).transpose()?;
     convert::check_keys(std::slice::from_ref(&request.prefix))?;
-    convert::check_keys(std::slice::from_ref(&request.service))?;
     let topic = match request.topic.as_str() {
         // The SDK of 0.1.6 asks for this table in a drain, to learn how long the requests may take.
         "" => (table == Some(Table::Placements)).then_some(Topic::Drains),
         name => Some(name.parse().map_err(|_| invalid("topic", "is not a topic of notices"))?),
     };
-    let service = Some(request.service).filter(|name| !name.is_empty());
-    let notices = topic.map(|topic| NoticeFilter { topic, service });
-    let mut answer = client.registry.reports(table, &request.prefix, notices).await?;
+    let service = service_filter(request.service)?;
+    let mut answer = client.registry.reports(table, &request.prefix, topic, service.as_ref()).await?;
     for report in answer.value.iter_mut().filter(|_| request.topic.is_empty()) {
         for notice in std::mem::take(&mut report.notices) {
             if let Notice::ResponseTimeout { service, timeout_ms } = notice {

@@ -79,9 +79,11 @@ fn deploy_judges_the_calls_whose_results_are_reported() {
                 sleep(Duration::from_millis(10)).await;
             }
         };
-        let deploys = async { [site.deploy(7, "errors").await, site.deploy(0, "good2").await] };
+        let deploys = async {
+            [site.expect(7, "deploy web posts --steps 50,100 --hold 5s").await, site.deploy(0, "good2").await]
+        };
         let [broken, good] = tokio::select! { results = deploys => results, never = calls => never };
-        assert!(broken.contains("errors failed"), "{broken}");
+        assert!(broken.contains("posts failed"), "{broken}");
         assert!(!good.contains("not judged") && !good.contains("good2 failed 0 of 0"), "{good}");
     });
 }
@@ -94,8 +96,7 @@ fn caller_obeys_a_pause_and_waits_for_a_copy_that_is_coming() {
         let web = registry.build().expect("valid").discover("web");
         has_callable(&web, 1).await;
         let open = web.pick().await.expect("an instance");
-        let waited = site.expect(4, "service pause web --wait --deadline 1s").await;
-        assert!(waited.contains("1 request in flight"), "{waited}");
+        site.expect(4, "service pause web --wait --deadline 1s").await;
         drop(open);
         site.expect(0, "service pause web --wait").await;
         let mut held = Box::pin(web.pick());

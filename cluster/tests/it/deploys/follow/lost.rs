@@ -33,9 +33,9 @@ async fn node_logs(site: &Site<'_>, text: &str) {
     eventually(text, TIMEOUT, async || fs::read_to_string(&log).is_ok_and(|log| log.contains(text))).await;
 }
 
-/// Returns the response at `port` of this machine, on which the lost balancer runs too.
-async fn page_at(port: u16) -> std::io::Result<String> {
-    let mut stream = TcpStream::connect(("127.0.0.1", port)).await?;
+/// Returns the response at an address of this machine, on which the lost balancer runs too.
+async fn page_at(host: &str, port: u16) -> std::io::Result<String> {
+    let mut stream = TcpStream::connect((host, port)).await?;
     stream.write_all(b"GET / HTTP/1.1\r\nhost: web\r\nconnection: close\r\n\r\n").await?;
     let mut response = String::new();
     stream.read_to_string(&mut response).await?;
@@ -47,9 +47,10 @@ fn old_port_leads_a_lost_balancer_to_the_current_release() {
     with_cluster(options("follow_lost", 2), async |cluster| {
         let mut site = Site::start(cluster, 1, "--version good1").await;
         let first = site.programs(0)[0];
-        let port = site.registry.list(Some("web")).await.expect("the registry runs").value[0].port;
+        let old = site.registry.list(Some("web")).await.expect("the registry runs").value.remove(0);
         let leads_to = async |version: &str| {
-            let is_relayed = async || page_at(port).await.is_ok_and(|page| page.contains(version));
+            let is_relayed =
+                async || page_at(&old.host, old.port).await.is_ok_and(|page| page.contains(version));
             eventually(&format!("the old port leads to {version}"), TIMEOUT, is_relayed).await;
         };
         cluster.pause("lb-2").await.expect("it is running");

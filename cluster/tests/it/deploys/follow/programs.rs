@@ -6,7 +6,7 @@ use cluster::Options;
 use nix::sys::signal::{Signal, kill};
 use testkit::ports::free_address;
 
-use super::{Site, Traffic, one_node, result};
+use super::{Site, Traffic, one_node};
 use crate::support::{TIMEOUT, eventually, with_cluster};
 
 #[test]
@@ -94,16 +94,14 @@ fn services_shows_the_restarts_of_a_copy() {
 }
 
 #[test]
-fn resume_says_that_a_deploy_still_holds_the_requests() {
+fn operator_can_pause_a_service_between_its_copies() {
     with_cluster(one_node("follow_held"), async |cluster| {
         let site = Site::start(cluster, 1, "--version good1").await;
         site.expect(0, "deploy web unready --stop-first --detach").await;
         site.logged(0, ": stopped").await;
-        assert!(site.expect(0, "service resume web").await.contains("stays paused"));
-        site.expect(4, "service resume web --wait --deadline 100ms").await;
-        let waiting = site.command("service resume web --wait --deadline 2m");
+        site.expect(0, "service pause web --wait").await;
         site.expect(0, "rollback web").await;
-        assert!(result(waiting, 0).await.contains("web is running"));
+        assert!(site.expect(0, "service get web").await.contains("paused"));
     });
 }
 

@@ -11,9 +11,9 @@ use wire::obstacle::Kind;
 
 use super::attempts::{AttemptCounts, AttemptTarget, Outbox};
 use super::notices::Notices;
+use super::position::Position;
 use super::tables::TablesReport;
 use crate::deploys::tables::{self, Problem, Table};
-use crate::instances::watch::feed::Position;
 use crate::nodes::positions::Positions;
 
 #[cfg(test)]

@@ -10,26 +10,10 @@ use tokio_util::task::AbortOnDropHandle;
 use super::WatchStatus;
 use super::cursor::{Action, Cursor};
 use crate::deploys::participant::Shared;
+pub use crate::deploys::participant::position::Position;
 use crate::deploys::tables::{self, Row, TableUpdate};
 use crate::nodes::transport::watch_message::{StepPart, WatchMessage};
 use crate::{Error, EventKind, Settings, Update};
-
-/// A point in the registry's log, with the revisions that it had there.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Position {
-    /// The cluster. Revisions of different clusters are not comparable.
-    pub cluster_id: String,
-    /// The history position, which tells this point from one that a rollback has lost.
-    pub history: String,
-    /// The catalog revision.
-    pub revision: u64,
-    /// The revision of the settings.
-    pub settings_revision: u64,
-    /// The revision of the table `routes`, or 0 in the feed of one service.
-    pub routes_revision: u64,
-    /// The revision of the table `pauses`.
-    pub pauses_revision: u64,
-}
 
 /// The changes that bring a participant to a state that the registry had. Apply all of them before any takes effect.
 #[derive(Clone, Debug, Default)]

@@ -241,7 +241,7 @@ fn stopped_balancer_reaches_the_copies_of_a_deploy_that_it_has_missed() {
     stopped().refused(40).gives("BalancerRestarted");
     let returned = || stopped().cut(49..70, Role::Balancer(1), Role::Node(1)).failed(60);
     returned().deployed("v2", "deploy").naming_balancer().gives("Served");
-    returned().deployed("v2", "deploy --stop-first").naming_balancer().gives("Served");
+    returned().deployed("v2", "deploy --stop-first").naming_balancer().gives("DrainMissed");
     returned().drain_host(5, 1, "hosts drain").deployed("v2", "deploy").gives("Served");
 }
 

@@ -80,7 +80,7 @@ pub async fn services(call: &Call, id: &str) -> Result<Matches, Failure> {
 }
 
 /// Returns the registrations of `spec` from other addresses. One process listens at an `Address` and a port, so a client that
-/// repeats them with the same id has only moved, as a container or a CI job does.
+/// repeats them with an id of its own has only moved, as a container or a CI job does.
 pub async fn same_instance_elsewhere(call: &Call, spec: &Spec) -> Result<Vec<Arc<Record>>, Failure> {
     let id = spec.foreign.as_ref().map_or("", |foreign| &foreign.client_id);
     let Matches { mut records, node } = services(call, id).await?;
@@ -89,7 +89,7 @@ pub async fn same_instance_elsewhere(call: &Call, spec: &Spec) -> Result<Vec<Arc
         (&record.spec.service, &record.spec.host, record.spec.port) == (&spec.service, &spec.host, spec.port)
             && other.node() != node
             && !other.address().is_empty()
-            && !other.is_external()
+            && is_shared(other)
     });
     Ok(records)
 }

@@ -5,20 +5,12 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use flux_records::{Notice, NoticeKey, Topic};
+use flux_records::{Notice, NoticeKey};
 use flux_routes::StoredRoute;
 use proto::registry::v1::{self as pb, route_state::State};
-use registry_catalog::{
-    ServiceName,
-    tables::{Row, Table},
-};
+use registry_catalog::tables::{Row, Table};
 use registry_core::registry::RoutesQuery;
-use registry_deploys::barriers::{self, NoticeFilter, ParticipantReport, Problem, ProblemKind};
-
-/// Selects the routes that the registry does not store, of one service or of all.
-pub fn other_sources(service: Option<&ServiceName>) -> NoticeFilter {
-    NoticeFilter { topic: Topic::Routes, service: service.map(ServiceName::to_string) }
-}
+use registry_deploys::barriers::{self, ParticipantReport, Problem, ProblemKind};
 
 /// Returns the facts that keep stored routes from having an effect.
 pub fn warnings(reports: &[ParticipantReport]) -> Vec<String> {

@@ -17,7 +17,10 @@ const MEANINGS: &[(&str, &str)] = &[
     ("SUPERSEDED", "`reg_rev` belongs to an earlier registration."),
     ("STALE_SEQUENCE", "`seq` is too old for its outcome to be known."),
     ("REFUSED", "The current state does not allow the operation."),
-    ("LOST_BALANCERS", "A deploy or restart would harm a [lost balancer](deploys.md#lost-balancers)."),
+    (
+        "LOST_BALANCERS",
+        "A deploy or restart was refused, because all balancers are [lost](deploys.md#lost-balancers).",
+    ),
     ("COMPACTED", "The revision is no longer available."),
     ("INVALID", "A field is invalid. The detail names it."),
     ("UNAUTHENTICATED", "The token is missing, unknown, expired or revoked."),
