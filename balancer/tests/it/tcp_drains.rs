@@ -191,7 +191,7 @@ async fn pause_of_an_operator_keeps_new_connections_from_a_draining_copy() {
     pauses::set(&system.registry, "db", pauses::paused(60_000)).await;
     system.is_paused = true;
     // The balancer examines such a copy every 100 ms, and the pause must last until then.
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    sleep(Duration::from_millis(500)).await;
     system.assert_next_connection_waits().await;
     assert_eq!(open.query().await, "old");
 }
