@@ -93,6 +93,19 @@ impl Network {
         self.hosts[host].enter(task)
     }
 
+    /// Makes the programs of `host` see the connections of the first of each pair as those of the second.
+    pub(super) fn translate(&self, host: Host, peers: &[(Host, Host)]) -> anyhow::Result<()> {
+        let rule = |&(peer, seen_as)| format!("ip saddr {} snat to {}; ", address(peer), address(seen_as));
+        let (namespace, rules) = (&self.hosts[host], String::from_iter(peers.iter().map(rule)));
+        let table =
+            format!("table ip peers {{ chain input {{ type nat hook input priority 100; {rules}}}; }}");
+        ip(&["netns", "exec", &namespace.name, "nft", &table], "")
+            .context("a site needs the package nftables")?;
+        // A delayed segment would otherwise miss the translation, and reset its connection.
+        Ok(namespace
+            .enter(|| std::fs::write("/proc/sys/net/netfilter/nf_conntrack_tcp_be_liberal", "1"))??)
+    }
+
     /// Sets the rule of each given link direction.
     pub(super) fn set(&self, rules: impl IntoIterator<Item = (Link, Rule)>) {
         let mut switch = self.forwarder.switch();

@@ -152,6 +152,7 @@ impl<'a> Site<'a> {
             exe: exe.canonicalize().with_context(|| format!("cannot open {}", exe.display()))?,
             _recording_copies: AbortOnDropHandle::new(tokio::spawn(recording)),
         };
+        site.translate_balancers()?;
         // The operator keeps the variables of the new host current before it joins.
         std::fs::create_dir_all(site.root(NEW_HOST))?;
         std::fs::write(site.dir.join("machine.so"), LIBRARY)?;
@@ -164,6 +165,14 @@ impl<'a> Site<'a> {
             }
         }
         Ok(site)
+    }
+
+    /// A relay accepts a host's balancer by the host's address, which is that of its node.
+    fn translate_balancers(&self) -> anyhow::Result<()> {
+        let hosts = || (1..=self.layout.hosts).chain([NEW_HOST]);
+        let address_pair = |host| (network_host(Role::Balancer(host)), network_host(Role::Node(host)));
+        let peers = Vec::from_iter(hosts().map(address_pair));
+        hosts().try_for_each(|host| self.network.translate(network_host(Role::Services(host)), &peers))
     }
 
     fn add_machines(&mut self, roles: &[Role]) -> std::io::Result<()> {
