@@ -14,7 +14,7 @@ jobs:
     # Each run builds from nothing, and the runners of a private repository have two virtual CPUs.
     timeout-minutes: 300
     container:
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # The tests create namespaces and loop devices, boot systemd, and need an init process that reaps orphans.
       options: --privileged --init --cgroupns=host
       # Their overlay mounts cannot be on the container's own overlay.

@@ -21,7 +21,7 @@ jobs:
     timeout-minutes: 300
     container:
       # A package needs a C library at least as new as that of its build, so this is the oldest supported Debian.
-      image: rust:1.95-bookworm
+      image: rust:1.100-bookworm
       # Docker's default filter blocks io_uring, which the training must reach.
       options: --init --security-opt seccomp=unconfined
     steps:

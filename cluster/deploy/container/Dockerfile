@@ -3,7 +3,7 @@
 #
 #   docker build -f cluster/deploy/container/Dockerfile --build-arg FLUX_COMMIT="$(git rev-parse --short HEAD)" -t flux .
 #   docker build -f cluster/deploy/container/Dockerfile --target prebuilt -t flux target/release
-ARG BUILD_IMAGE=rust:1.95-bookworm
+ARG BUILD_IMAGE=rust:1.100-bookworm
 # Debian or one of its derivatives, with a C library at least as new as that of the build.
 ARG BASE_IMAGE=debian:bookworm-slim
 
