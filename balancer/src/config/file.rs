@@ -77,7 +77,7 @@ pub struct File {
     /// streams, or requests with `Accept: text/event-stream`. Default: `30s`.
     pub response_timeout: Option<GoDuration>,
     /// Longest pause while reading or writing a body, in either direction. Also applies to a tunnel whose endpoint has
-    /// closed. Default: `60s`.
+    /// closed. The default is 60 s, and 15 minutes for a client that pauses a download.
     pub body_idle_timeout: Option<GoDuration>,
     /// Idle time for upgraded connections, server-sent events, gRPC and gRPC-Web calls, and Connect streams. An idle
     /// stream is not an endpoint failure. Default: `1h`.

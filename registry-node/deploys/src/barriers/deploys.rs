@@ -119,6 +119,7 @@ impl Tracker {
         let own = self
             .connected(service)
             .filter(|entry| !entry.is_balancer() && !entry.reports_results(service.as_str()));
-        own.map(|entry| entry.participant.name.as_str()).collect()
+        // The copies of one program have the same name.
+        BTreeSet::from_iter(own.map(|entry| entry.participant.name.as_str())).into_iter().collect()
     }
 }
