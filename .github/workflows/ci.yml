@@ -27,6 +27,14 @@ jobs:
         with:
           init-shell: none
           micromamba-binary-path: /usr/local/bin/micromamba
+      - uses: actions/setup-python@v6
+        with: { python-version: "3.15" }
+      - uses: actions/setup-go@v6
+        with: { go-version: "1.27", cache: false }
+      - uses: actions/setup-node@v6
+        with: { node-version: "26" }
+      - uses: actions/setup-java@v5
+        with: { distribution: temurin, java-version: "25" }
       - run: git config --system --add safe.directory "$PWD"
       - run: .ci/run
         env:

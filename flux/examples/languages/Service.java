@@ -22,8 +22,8 @@ import java.util.List;
 import java.util.StringJoiner;
 import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ExecutionException;
+import java.util.concurrent.ExecutorService;
 import java.util.concurrent.Executors;
-import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.TimeoutException;
 import java.util.regex.Pattern;
@@ -81,7 +81,7 @@ public final class Service {
       }
     });
     // With the default single thread, a slow call would delay the health check.
-    var handlers = (ThreadPoolExecutor) Executors.newFixedThreadPool(32);
+    var handlers = Executors.newVirtualThreadPerTaskExecutor();
     server.setExecutor(handlers);
     // On a signal, the JVM runs only until its hooks have returned.
     Thread main = Thread.currentThread();
@@ -109,14 +109,10 @@ public final class Service {
   }
 
   /** Stops listening, and waits for the open requests. */
-  private static void stop(HttpServer server, ThreadPoolExecutor handlers) throws InterruptedException {
-    // In Java 17, `stop` waits for the whole time if no request is open.
-    new Thread(() -> server.stop((int) DEADLINE.toSeconds())).start();
-    long start = System.nanoTime();
-    do {
-      Thread.sleep(200);
-    } while (handlers.getActiveCount() > 0 && !hasPassed(DEADLINE, start));
-    if (handlers.getActiveCount() > 0) {
+  private static void stop(HttpServer server, ExecutorService handlers) throws InterruptedException {
+    server.stop((int) DEADLINE.toSeconds());
+    handlers.shutdown();
+    if (!handlers.awaitTermination(1, TimeUnit.SECONDS)) {
       System.err.println("requests are still open at the deadline");
     }
   }

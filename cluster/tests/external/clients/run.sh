@@ -27,11 +27,7 @@ if selected test_discovery.py; then
   # Debian builds Prometheus without Consul discovery.
   PROMETHEUS_WITH_CONSUL=$(need --conda prometheus=2.34.0)/prometheus
   GO_CLIENT=${XDG_CACHE_HOME:-$HOME/.cache}/flux-go-client-$(cat go/* | sha256sum | cut -c1-16)
-  if [[ ! -x $GO_CLIENT ]]; then
-    # Debian 12 has only Go 1.19, which is older than go.mod requires.
-    GOTOOLCHAIN=local go list -C go -m >/dev/null 2>&1 || PATH=$(need --conda go-nocgo=1.26.3):$PATH
-    CGO_ENABLED=0 go build -C go -buildvcs=false -o "$GO_CLIENT"
-  fi
+  [[ -x $GO_CLIENT ]] || CGO_ENABLED=0 go build -C go -buildvcs=false -o "$GO_CLIENT"
   export PROMETHEUS_WITH_CONSUL GO_CLIENT
 fi
 if selected test_dns_deploys.py; then
@@ -58,9 +54,6 @@ if selected test_patroni.py; then
 fi
 if selected test_differential.py || selected test_keys_differential.py || selected test_key_clients.py; then
   PATH=$(need --conda consul=1.7.3):$PATH
-fi
-if selected test_spring.py || selected test_spring_restart.py || selected test_kiwi.py; then
-  need javac:default-jdk-headless mvn:maven
 fi
 python=$(python_env)
 

@@ -3,12 +3,12 @@
 #
 #   cluster/tests/external/languages/run.sh PATH/TO/cluster
 #
-# Installs missing toolchains with apt-get, which needs root. The first run also compiles Go's standard library and gRPC.
+# Installs the missing protobuf compilers with apt-get, which needs root. The first run also compiles Go's standard library and gRPC.
 set -euo pipefail
 # shellcheck source=cluster/testkit/scripts/testkit.sh
 source "$(dirname "$0")/../../../testkit/scripts/testkit.sh"
 
-need go:golang-go gofmt:golang-go python3:python3 node:nodejs javac:default-jdk-headless protoc:protobuf-compiler \
+need protoc:protobuf-compiler \
   protoc-gen-go:protoc-gen-go protoc-gen-go-grpc:protoc-gen-go-grpc grpc_java_plugin:protobuf-compiler-grpc-java-plugin \
   /usr/share/java/grpc-stub.jar:libgrpc-java /usr/share/java/protobuf.jar:libprotobuf-java \
   /usr/share/java/geronimo-annotation-1.3-spec.jar:libgeronimo-annotation-1.3-spec-java

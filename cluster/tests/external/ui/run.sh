@@ -14,10 +14,6 @@ source "$(dirname "$0")/../../../testkit/scripts/testkit.sh"
 shift
 
 need chromium:chromium
-# Debian 12 has only Node.js 18.
-if ! command -v npm >/dev/null || ! node -e 'process.exit(parseInt(process.versions.node) >= 20 ? 0 : 1)'; then
-  PATH=$(need --conda nodejs=20):$PATH
-fi
 
 make_work
 

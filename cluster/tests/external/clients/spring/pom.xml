@@ -22,7 +22,7 @@
   </modules>
 
   <properties>
-    <java.version>17</java.version>
+    <java.version>25</java.version>
     <spring-cloud.version>2025.1.5</spring-cloud.version>
     <!-- The test sets this with -Doutput=DIRECTORY. -->
     <output>${java.io.tmpdir}/spring-clients</output>

@@ -15,7 +15,7 @@
   <version>1</version>
 
   <properties>
-    <java.version>17</java.version>
+    <java.version>25</java.version>
     <spring-cloud.version>2025.0.0</spring-cloud.version>
     <!-- The test sets this with -Doutput=DIRECTORY. -->
     <output>${java.io.tmpdir}/spring-clients</output>
