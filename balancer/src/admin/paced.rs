@@ -1,7 +1,6 @@
 //! Sends a large response in slices. One write of megabytes would keep a CPU in the kernel for milliseconds, during which
 //! a worker may wait for that CPU.
 
-use std::convert::Infallible;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
@@ -34,12 +33,9 @@ struct Paced {
 
 impl Body for Paced {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = !;
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, !>>> {
         let len = self.rest.len().min(self.slice_bytes);
         if len == 0 {
             return Poll::Ready(None);

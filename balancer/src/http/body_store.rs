@@ -99,7 +99,7 @@ impl BodyStore {
     fn reserve(&self, bytes: u64) -> Result<(), StoreError> {
         let add = |used: u64| Some(used + bytes).filter(|sum| *sum <= self.settings.total_bytes_max);
         self.used_bytes
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .map_err(|_| StoreError::Full)?;
         self.gauge.add(bytes as i64);
         Ok(())

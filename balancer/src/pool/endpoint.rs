@@ -386,7 +386,7 @@ impl Endpoint {
             0 | 1 => ((state & 0xff) < SAMPLE_MAX).then_some(state + 1),
             _ => Some((second << 8) + 1),
         };
-        self.sampled.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
+        self.sampled.try_update(Ordering::Relaxed, Ordering::Relaxed, add).is_ok()
     }
 
     /// Counts an attempt that failed or got a 5xx response.
@@ -436,7 +436,7 @@ impl Endpoint {
             self.load.in_flight.fetch_add(1, Ordering::SeqCst);
         } else {
             let room = |n: u32| (n < limit).then_some(n + 1);
-            self.load.in_flight.fetch_update(Ordering::SeqCst, Ordering::SeqCst, room).ok()?;
+            self.load.in_flight.try_update(Ordering::SeqCst, Ordering::SeqCst, room).ok()?;
         }
         let in_flight = InFlight(self.clone());
         if self.is_closed() {

@@ -103,7 +103,7 @@ async fn posts_and_routes_that_opt_out_are_not_repeated() {
                 true => client::post(system.lb.http, "/", "").await,
                 false => client::get(system.lb.http, "/once").await,
             };
-            Some(response.unwrap().status).filter(|_| system.bad_requests() > 0)
+            (system.bad_requests() > 0).then_some(response.unwrap().status)
         })
         .await;
         assert_eq!((status, system.good[0].requests() - before + system.bad_requests()), (500, sent));
@@ -147,9 +147,8 @@ async fn gets_leave_an_instance_that_hangs_except_the_one_that_may_block_it() {
 async fn response_with_retry_after_is_not_repeated() {
     let system =
         System::start("", 1, &[("", "HTTP/1.1 503 No\r\nretry-after: 9\r\ncontent-length: 0\r\n\r\n")]).await;
-    let status = eventually("a request is shed", async || {
-        Some(system.get().await).filter(|_| system.bad_requests() > 0)
-    });
+    let status =
+        eventually("a request is shed", async || (system.bad_requests() > 0).then_some(system.get().await));
     assert_eq!(status.await, 503);
 }
 

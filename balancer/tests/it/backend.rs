@@ -221,7 +221,7 @@ async fn events(State(shared): State<Shared>) -> Response {
         if n > 0 {
             tokio::time::sleep(Duration::from_millis(200)).await;
         }
-        Some((Ok::<_, std::convert::Infallible>(format!("data: {n}\n\n")), (n + 1, open)))
+        Some((Ok::<_, !>(format!("data: {n}\n\n")), (n + 1, open)))
     });
     ([("content-type", "text/event-stream")], Body::from_stream(stream)).into_response()
 }
@@ -268,7 +268,7 @@ fn stalled_body(shared: Shared) -> Body {
         if n > 0 {
             std::future::pending::<()>().await;
         }
-        Some((Ok::<_, std::convert::Infallible>("data: 0\n\n"), (1, open)))
+        Some((Ok::<_, !>("data: 0\n\n"), (1, open)))
     });
     Body::from_stream(stream)
 }

@@ -1,6 +1,5 @@
 //! Downstream HTTP/2 with prior knowledge.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -28,12 +27,9 @@ struct Frames(mpsc::Receiver<Frame<Bytes>>);
 
 impl Body for Frames {
     type Data = Bytes;
-    type Error = Infallible;
+    type Error = !;
 
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, !>>> {
         self.0.poll_recv(cx).map(|frame| frame.map(Ok))
     }
 }

@@ -189,6 +189,15 @@ async fn pipe_of_a_client_that_timed_out_is_not_reused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
+async fn client_may_pause_a_download_for_longer_than_the_default_body_timeout() {
+    let (_registry, _backend, lb) = scripted::system("", serve).await;
+    let paused = slow_request(&lb, &format!("/whole/{}", 32 * MIB)).await;
+    tokio::time::sleep(std::time::Duration::from_secs(65)).await;
+    assert!(read_body(paused).await == body(32 * MIB), "the download was cut");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn large_responses_are_copied_when_the_kernel_refuses_to_splice() {
     if !has_strace() {
         return;

@@ -153,7 +153,7 @@ async fn load(address: std::net::SocketAddr, left: Arc<AtomicUsize>) {
     let mut stream = TcpStream::connect(address).await.unwrap();
     let mut bytes = [0; 4096];
     let took = |n: usize| n.checked_sub(1);
-    while left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, took).is_ok() {
+    while left.try_update(Ordering::Relaxed, Ordering::Relaxed, took).is_ok() {
         stream.write_all(b"GET / HTTP/1.1\r\nhost: a\r\n\r\n").await.unwrap();
         let mut n = 0;
         while n < 1024 || !bytes[..n].ends_with(&[b'x'; 1024]) {

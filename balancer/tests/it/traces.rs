@@ -1,7 +1,6 @@
 //! Tracing: context propagation to endpoints, span export and debug headers.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -178,11 +177,11 @@ impl Collector {
                         );
                         let body = request.into_body().collect().await.unwrap().to_bytes();
                         let mut answer = Response::new(Full::<Bytes>::default());
-                        match left.fetch_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)) {
+                        match left.try_update(Ordering::SeqCst, Ordering::SeqCst, |n| n.checked_sub(1)) {
                             Ok(_) => *answer.status_mut() = http::StatusCode::SERVICE_UNAVAILABLE,
                             Err(_) => all.lock().unwrap().extend(spans(&body)),
                         }
-                        Ok::<_, Infallible>(answer)
+                        Ok::<_, !>(answer)
                     }
                 });
                 let http = hyper::server::conn::http1::Builder::new();

@@ -18,7 +18,11 @@ use nix::{
     unistd::Pid,
 };
 use serde_json::{Value, json};
-use tokio::{net::UdpSocket, process::Command, time::timeout};
+use tokio::{
+    net::UdpSocket,
+    process::{Child, Command},
+    time::timeout,
+};
 use tokio_util::sync::CancellationToken;
 
 use crate::support::{
@@ -150,15 +154,21 @@ fn with_apis(name: &str, test: impl AsyncFnOnce(&Cluster, Apis)) {
     });
 }
 
+/// Runs the service `hello`, which responds with its process id.
+fn supervise(cluster: &Cluster, apis: &Apis, flags: &str) -> Child {
+    let line =
+        format!("registryctl run hello --host 127.0.0.1 --port auto {flags} --endpoints {}", apis.rest);
+    let server = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/deploys/server.py");
+    let mut command = Command::new(EXE);
+    command.args(line.split_whitespace()).args(["--", "python3", server]);
+    command.env("HOST", "127.0.0.1").env("STATE_DIRECTORY", cluster.dir().join("state"));
+    command.stderr(Stdio::null()).kill_on_drop(true).spawn().expect("the binary runs")
+}
+
 #[test]
 fn hung_copy_is_offered_only_while_no_other_passes_and_is_replaced() {
     with_apis("hung_copy", async |cluster, apis| {
-        let flags = "registryctl run hello --host 127.0.0.1 --port auto --restart always --replace-hung 20s --grace 1s --endpoints";
-        let server = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/deploys/server.py");
-        let mut command = Command::new(EXE);
-        command.args(flags.split(' ')).args([&apis.rest, "--", "python3", server]);
-        command.env("HOST", "127.0.0.1").env("STATE_DIRECTORY", cluster.dir().join("state"));
-        let _supervisor = command.stderr(Stdio::null()).kill_on_drop(true).spawn().expect("the binary runs");
+        let _supervisor = supervise(cluster, &apis, "--restart always --replace-hung 20s --grace 1s");
         let serving =
             async || send(Method::GET, format!("{}/", apis.balancer), None).await.1.parse::<i32>().ok();
         let pid = eventually("the copy serves", TIMEOUT, serving).await;
@@ -193,6 +203,52 @@ fn hung_copy_is_offered_only_while_no_other_passes_and_is_replaced() {
         assert!(apis.ctl(0, "services").await.contains("1 replaced"));
         let metrics = send_ok(Method::GET, format!("{}/metrics", apis.rest), None).await;
         assert!(metrics.contains(r#"registry_placement_hung_copies{host="127.0.0.1",service="hello"} 1"#));
+    });
+}
+
+#[test]
+fn replaced_copy_serves_until_the_caches_of_dns_clients_have_expired() {
+    with_apis("cached_copy", async |cluster, apis| {
+        let supervisor = supervise(cluster, &apis, "");
+        let port = eventually("it is offered", TIMEOUT, async || apis.srv_ports().await.pop_first()).await;
+        let serving =
+            async |url: String| request(Method::GET, &url, None).await.ok().filter(|it| it.0 == 200);
+        eventually("the copy serves", TIMEOUT, async || serving(format!("{}/", apis.balancer)).await).await;
+
+        let pid = supervisor.id().and_then(|id| id.try_into().ok()).expect("it is running");
+        kill(Pid::from_raw(pid), Signal::SIGHUP).expect("the process exists");
+        eventually("the copy drains", TIMEOUT, async || !apis.srv_ports().await.contains(&port)).await;
+        // Java keeps an address for this long.
+        tokio::time::sleep(std::time::Duration::from_secs(30)).await;
+        let cached = async || serving(format!("http://127.0.0.1:{port}/")).await;
+        assert!(cached().await.is_some(), "the copy has stopped");
+        eventually("the copy stops", TIMEOUT, async || cached().await.is_none()).await;
+    });
+}
+
+#[test]
+fn consul_instances_that_miss_their_ttls_are_kept_until_they_report_a_failure() {
+    with_apis("missed_ttl", async |_, apis| {
+        let agent = async |call: &str, body| {
+            send_ok(Method::PUT, format!("{}/v1/agent/{call}", apis.consul), body).await
+        };
+        for id in ["a", "b"] {
+            let (port, check) = (backend(true).await, json!({ "TTL": "5s", "Status": "passing" }));
+            let service =
+                json!({ "Name": "hello", "ID": id, "Address": "127.0.0.1", "Port": port, "Check": check });
+            agent("service/register", Some(service)).await;
+        }
+        let is_served = async || send(Method::GET, format!("{}/", apis.balancer), None).await.0 == 200;
+        eventually("the instances serve", TIMEOUT, is_served).await;
+
+        eventually("the TTLs are missed", TIMEOUT, async || apis.srv_ports().await.is_empty()).await;
+        for _ in 0..20 {
+            assert!(is_served().await);
+            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        }
+        agent("check/fail/service:a", None).await;
+        agent("check/fail/service:b", None).await;
+        eventually("the instances leave the rotation", TIMEOUT, async || !is_served().await).await;
     });
 }
 

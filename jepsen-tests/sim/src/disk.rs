@@ -124,7 +124,7 @@ impl SimDisk {
             put(&mut state.durable, key.clone(), value.clone());
             state.record.note(&key, value.as_deref());
         }
-        let torn: Vec<_> = state.unsynced_manifest.drain(..).collect();
+        let torn = std::mem::take(&mut state.unsynced_manifest);
         for (offset, bytes) in torn.iter().take(rng.usize(..=torn.len())) {
             let survives = if rng.bool() { bytes.len() } else { rng.usize(..=bytes.len()) };
             write_at(&mut state.durable_manifest, *offset, &bytes[..survives]);

@@ -5,7 +5,6 @@
 
 use std::{
     collections::BTreeMap,
-    convert::Infallible,
     sync::{
         Arc, Mutex, MutexGuard,
         atomic::{AtomicUsize, Ordering},
@@ -308,7 +307,7 @@ impl Net {
         let port = self.state().nodes.get(&to).cloned().ok_or_else(|| WireError(NoConnection.into()))?;
         let service = port.service.clone();
         let work = async move {
-            let response: Result<_, Infallible> = service.oneshot(request.unpack()).await;
+            let response: Result<_, !> = service.oneshot(request.unpack()).await;
             let (head, body) = response.unwrap_or_else(|never| match never {}).into_parts();
             let body = body.collect().await.unwrap_or_default();
             BufferedResponse { head, body }
@@ -436,7 +435,7 @@ impl Net {
         let request = buffered(Bytes::new()).unpack().map(|_| streamed(arriving));
         let service = port.service.clone();
         let begun = tokio::spawn(port.scope.run(async move {
-            let response: Result<_, Infallible> = service.oneshot(request).await;
+            let response: Result<_, !> = service.oneshot(request).await;
             response.unwrap_or_else(|never| match never {})
         }));
         let response = tokio::select! {

@@ -203,7 +203,7 @@ fn swizzle_cuts_all_nodes_before_first_heal() {
     for seed in 0..20 {
         let faults = schedule(Profile::Partition, seed, 3, Duration::from_secs(60));
         let cuts: Vec<Fault> = faults.into_iter().filter(|fault| fault.action == Action::Swizzle).collect();
-        for swizzle in cuts.chunks_exact(3) {
+        for swizzle in cuts.as_chunks::<3>().0 {
             let heals: Vec<Duration> = swizzle.iter().map(|fault| fault.at + fault.lasts).collect();
             assert!(heals.iter().all(|heal| *heal > swizzle[2].at), "{swizzle:?}");
             in_order.insert(heals.is_sorted());

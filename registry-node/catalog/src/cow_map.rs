@@ -130,7 +130,11 @@ impl<K: AsRef<str> + Clone, V: Clone> CowMap<K, V> {
         let page = later.partition_point(|page| order(&page.lower_bound).is_le());
         // The page is rarely in the CPU's cache. The loads of a linear search overlap, unlike those of a binary search.
         let entries = self.pages[page].entries.as_slice();
-        let runs = entries.chunks_exact(RUN_ENTRIES).take_while(|run| order(&run[RUN_ENTRIES - 1].0).is_lt());
+        let runs = entries
+            .as_chunks::<RUN_ENTRIES>()
+            .0
+            .iter()
+            .take_while(|run| order(&run[RUN_ENTRIES - 1].0).is_lt());
         for (index, (other, _)) in entries.iter().enumerate().skip(runs.count() * RUN_ENTRIES) {
             match order(other) {
                 Ordering::Less => {}

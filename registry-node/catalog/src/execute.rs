@@ -280,7 +280,7 @@ impl Catalog {
     fn expire(&mut self, victims: &[(InstanceId, u64)], cause: &Arc<Provenance>) -> (Outcome, Vec<Event>) {
         let mut gone = Vec::new();
         for (id, reg_rev) in victims {
-            let named = Some(*reg_rev).filter(|_| !failpoints::is(Bug::ExpireUnchecked));
+            let named = (!failpoints::is(Bug::ExpireUnchecked)).then_some(*reg_rev);
             if self.incarnation(id, named).is_ok() {
                 gone.extend(self.take(id));
             }

@@ -198,7 +198,7 @@ impl Coordinator {
             )),
             Call::Wait { barrier, cause, hold } => {
                 // A call that does not wait only asks for the current state, and is not listed as a barrier.
-                let listed = Some(cause).filter(|_| !hold.is_zero());
+                let listed = (!hold.is_zero()).then_some(cause);
                 inner.wait(term()?, barrier, listed, until(hold)).await?
             }
             Call::Drain { id, reg_rev, force, cause, hold } => {

@@ -4,7 +4,7 @@
 //! Most gRPC libraries always accept gzip, so tonic would compress every heartbeat response. It also compresses a
 //! message in one step, and a large list would stall the worker thread for long enough to cause an election.
 
-use std::{convert::Infallible, io::Write};
+use std::io::Write;
 
 use axum::{
     body::{Body, HttpBody},
@@ -120,7 +120,7 @@ async fn compress_message(response: Response) -> Response {
         parts.headers.insert("grpc-encoding", HeaderValue::from_static("gzip"));
     }
     let frames = [Some(Frame::data(message)), trailers.map(Frame::trailers)];
-    let frames = stream::iter(frames.into_iter().flatten().map(Ok::<_, Infallible>));
+    let frames = stream::iter(frames.into_iter().flatten().map(Ok::<_, !>));
     Response::from_parts(parts, Body::new(StreamBody::new(frames)))
 }
 

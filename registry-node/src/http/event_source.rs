@@ -48,7 +48,7 @@ impl Reconnect {
             Reconnect::IfUnavailable => response.status() == StatusCode::SERVICE_UNAVAILABLE,
             Reconnect::Always => true,
         };
-        let extensions = Some(response.extensions()).filter(|_| applies);
+        let extensions = applies.then(|| response.extensions());
         let error = extensions.and_then(|extensions| extensions.get().zip(extensions.get()));
         let Some((TemporaryError(why), code @ reply::Code(name))) = error else { return response };
         let why = why.replace(['\r', '\n'], " ");

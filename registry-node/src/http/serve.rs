@@ -5,7 +5,6 @@
 //! acknowledgements. At shutdown, connections are closed gracefully and dropped after a grace period.
 
 use std::{
-    convert::Infallible,
     future, io,
     net::SocketAddr,
     pin::Pin,
@@ -238,7 +237,7 @@ impl ResponseFuture {
 }
 
 impl Future for ResponseFuture {
-    type Output = Result<Response, Infallible>;
+    type Output = Result<Response, !>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let response = ready!(self.response.as_mut().poll(cx));

@@ -72,8 +72,8 @@ async fn recover_starts_a_new_cluster_from_one_survivor() {
     assert_eq!(running.status.code(), Some(64), "{}", text(&running));
     assert!(text(&running).contains("a running node holds"), "{}", text(&running));
 
-    for index in 0..3 {
-        cluster.nodes[index].kill();
+    for node in &mut cluster.nodes {
+        node.kill();
     }
     cluster.nodes[0].wipe();
     cluster.nodes[1].wipe();

@@ -357,7 +357,7 @@ impl Load {
             let (acknowledged, stop) = (acknowledged.clone(), stop.clone());
             tokio::spawn(stop.run_until_cancelled_owned(async move {
                 let mut pace = interval(Duration::from_millis(5));
-                for n in 0.. {
+                for n in 0..u64::MAX {
                     pace.tick().await;
                     let id = format!("w{writer}-{n}");
                     let instance =

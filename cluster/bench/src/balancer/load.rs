@@ -1,7 +1,6 @@
 //! The built-in HTTP/1 load generator and the backends. Both are minimal, because they share the CPUs with the proxies.
 
 use std::{
-    convert::Infallible,
     net::SocketAddr,
     sync::{Arc, LazyLock},
     time::Duration,
@@ -332,7 +331,7 @@ pub(super) async fn resumes(address: SocketAddr, tls: &flux_tls::Client) -> Resu
 /// Answers a POST as a unary gRPC call, and any other request with the small body.
 async fn respond_http2(
     request: hyper::Request<Incoming>,
-) -> hyper::Result<hyper::Response<BoxBody<Bytes, Infallible>>> {
+) -> hyper::Result<hyper::Response<BoxBody<Bytes, !>>> {
     if request.method() != http::Method::POST {
         return Ok(hyper::Response::new(Full::new(Bytes::from_static(&[b'x'; SMALL])).boxed()));
     }

@@ -1,6 +1,6 @@
 //! The sample backend's request handlers: one route for each kind of traffic that a balancer must proxy.
 
-use std::{collections::BTreeMap, convert::Infallible, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use axum::{
     Json, Router,
@@ -164,7 +164,7 @@ fn default_interval_ms() -> u64 {
 async fn events(
     State(shared): State<Shared>,
     Query(Events { n, ms }): Query<Events>,
-) -> Sse<impl Stream<Item = Result<sse::Event, Infallible>>> {
+) -> Sse<impl Stream<Item = Result<sse::Event, !>>> {
     let stopping = shared.stopping.clone().cancelled_owned();
     let events = stream::iter(0..n.min(EVENTS_MAX)).then(move |number| {
         let data = json!({"instance": &*shared.instance, "n": number}).to_string();

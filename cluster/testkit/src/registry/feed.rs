@@ -57,7 +57,7 @@ impl Node {
         let is_same_cluster = request.cluster_id == self.catalog.lock().cluster_id;
         let mut held =
             request.cursor.split('.').map(|number| number.parse().ok().filter(|_| is_same_cluster));
-        let after = Some(request.after_revision).filter(|_| !request.cursor.is_empty());
+        let after = (!request.cursor.is_empty()).then_some(request.after_revision);
         let wire::WatchResponse { header, kind } = self.message(&request.cluster_id, after, &request.service);
         let kind = kind.map(|kind| match kind {
             watch_response::Kind::Reset(reset) => Kind::Reset(reset),

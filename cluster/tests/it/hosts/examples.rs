@@ -1,7 +1,6 @@
 //! Runs the Rust programs of the manual. The services use the files of a host from `init`.
 
 use std::{
-    convert::Infallible,
     path::{Path, PathBuf},
     time::Duration,
 };
@@ -92,7 +91,7 @@ impl Example {
         };
         let body = Body::from_stream(stream::once(async move {
             release.await;
-            Ok::<_, Infallible>(sent)
+            Ok::<_, !>(sent)
         }));
         let url = format!("http://{}.test/{path}", self.service);
         let request = testkit::http::request("POST", &url, headers, "").map(|_| body);

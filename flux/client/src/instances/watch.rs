@@ -9,7 +9,6 @@ pub mod feed;
 #[cfg(test)]
 mod tests;
 
-use std::convert::Infallible;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -222,7 +221,7 @@ struct Disconnect {
 }
 
 /// Streams run until they are disconnected, so there is no success value.
-type StreamResult = Result<Infallible, Disconnect>;
+type StreamResult = Result<!, Disconnect>;
 
 impl WatchTask {
     fn new(dispatcher: Arc<Dispatcher>, service: &str, consumer: Consumer) -> WatchTask {

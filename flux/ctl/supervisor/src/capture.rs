@@ -141,7 +141,7 @@ impl Capture {
     }
 
     /// Responds to the readers of `registryctl logs`.
-    pub async fn serve(&self, session: &Session<'_>, service: &str, host: &str) -> std::convert::Infallible {
+    pub async fn serve(&self, session: &Session<'_>, service: &str, host: &str) -> ! {
         source::serve(session, self, service, host).await
     }
 

@@ -19,7 +19,7 @@ pub fn resolve(location: &str, from: &str, is_tls: bool, names: &[&str]) -> Opti
     let (own_scheme, default_port) = if is_tls { ("https", 443) } else { ("http", 80) };
     let mut rest = location.split('#').next().unwrap_or_default();
     if let Some((scheme, after)) = rest.split_once(':').filter(|(scheme, _)| !scheme.contains(['/', '?'])) {
-        rest = Some(after).filter(|_| scheme.eq_ignore_ascii_case(own_scheme))?;
+        rest = scheme.eq_ignore_ascii_case(own_scheme).then_some(after)?;
     }
     let mut from = from;
     if let Some(after) = rest.strip_prefix("//") {

@@ -1,6 +1,5 @@
 //! Notifications to systemd and its watchdog. See sd_notify(3). Without `NOTIFY_SOCKET`, these functions do nothing.
 
-use std::convert::Infallible;
 use std::ffi::OsStr;
 use std::io;
 #[cfg(target_os = "linux")]
@@ -37,7 +36,7 @@ pub fn stopping(time: Duration) {
 }
 
 /// Extends the timeout of the reload or the stop in progress, for as long as it is polled.
-pub async fn keep_waiting() -> Infallible {
+pub async fn keep_waiting() -> ! {
     loop {
         tokio::time::sleep(EXTENSION_INTERVAL).await;
         notify(&format!("EXTEND_TIMEOUT_USEC={}", EXTENSION.as_micros()));

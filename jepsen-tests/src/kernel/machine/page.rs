@@ -103,7 +103,7 @@ impl Page {
             std::thread::sleep(SYNC_POLL_INTERVAL);
         }
         let one_less = |left: u64| left.checked_sub(1);
-        self.syncs_to_fail.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_err()
+        self.syncs_to_fail.try_update(Ordering::Relaxed, Ordering::Relaxed, one_less).is_err()
     }
 }
 

@@ -2,8 +2,6 @@
 //!
 //! Each part of a response names its request and its position, so a client knows every byte that it must receive.
 
-use std::convert::Infallible;
-
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use http_body_util::combinators::UnsyncBoxBody;
@@ -23,7 +21,7 @@ pub(super) const IN_FLIGHT: &str = "x-test-in-flight";
 pub(super) const FOREIGN: &str = "x-test-foreign";
 pub(super) const GRPC_STATUS: &str = "grpc-status";
 
-pub(super) type Body = UnsyncBoxBody<Bytes, Infallible>;
+pub(super) type Body = UnsyncBoxBody<Bytes, !>;
 
 /// What a client asks of a copy.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

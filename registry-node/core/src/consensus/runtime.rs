@@ -2,7 +2,7 @@
 //! receivers in order. A server has no scope, so this is plain tokio. In the simulation, the same code runs
 //! deterministically from a seed.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use openraft::{
     AsyncRuntime, OptionalSend, OptionalSync,
@@ -88,17 +88,17 @@ impl AsyncRuntime for Runtime {
 pub struct SeededRng(fastrand::Rng);
 
 impl rand_core::TryRng for SeededRng {
-    type Error = Infallible;
+    type Error = !;
 
-    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+    fn try_next_u32(&mut self) -> Result<u32, !> {
         Ok(self.0.u32(..))
     }
 
-    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+    fn try_next_u64(&mut self) -> Result<u64, !> {
         Ok(self.0.u64(..))
     }
 
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), !> {
         self.0.fill(bytes);
         Ok(())
     }

@@ -313,7 +313,7 @@ impl WatchableStore {
     /// Counts a new watcher or waiter. Returns `None` at the limit.
     fn admit_watcher(&self) -> Option<()> {
         let add = |count: usize| (count < self.0.watchers_max).then_some(count + 1);
-        self.0.watchers.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok().map(drop)
+        self.0.watchers.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok().map(drop)
     }
 
     fn state(&self) -> RwLockReadGuard<'_, State> {

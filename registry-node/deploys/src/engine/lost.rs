@@ -43,7 +43,7 @@ impl Fleet<'_> {
         }
         let is_restarted =
             deploy.kind != DeployKind::Version && deploy.outcome == Some(DeployOutcome::Promoted);
-        let winner = Some(deploy.winner()).filter(|_| !is_restarted);
+        let winner = (!is_restarted).then(|| deploy.winner());
         let expired = self.tracker.expired_instances(self.service, winner);
         if !expired.is_empty() {
             deploy.note(format!(

@@ -1,6 +1,6 @@
 //! Responses in Consul's form: JSON, the headers of a read, and errors as plain text.
 
-use std::{convert::Infallible, iter};
+use std::iter;
 
 use axum::{
     Json,
@@ -144,7 +144,7 @@ pub fn json_list<T: Send + 'static>(
     } else {
         in_chunks(Body::from_stream(stream::iter(iter::once(first).chain(parts)).then(|part| async move {
             tokio::task::yield_now().await;
-            Ok::<_, Infallible>(part)
+            Ok::<_, !>(part)
         })))
     };
     ([(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))], body).into_response()

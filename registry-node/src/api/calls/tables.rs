@@ -111,8 +111,7 @@ pub async fn report(mut request: pb::ReportRequest, client: Client) -> Result<pb
     let histories = convert::histories(&mut request)?;
     let is_plain =
         request.features.is_empty() && !(histories.feed.is_empty() && histories.earlier.is_empty());
-    let extension =
-        Some(convert::extension(request, &client.registry.header().cluster_id)?).filter(|_| !is_plain);
+    let extension = (!is_plain).then_some(convert::extension(request, &client.registry.header().cluster_id)?);
     let answer =
         receipt(client.registry.report(&cluster_id, acknowledgement(base)?, extension, &histories).await?);
     let mut response = pb::ReportResponse::default();

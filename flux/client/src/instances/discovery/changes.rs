@@ -1,7 +1,6 @@
 //! The callable instances as a stream of changes, for tower.
 
 use std::collections::BTreeMap;
-use std::convert::Infallible;
 use std::ops::Deref;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -61,7 +60,7 @@ impl Changes {
 }
 
 impl Stream for Changes {
-    type Item = Result<Change<String, Target>, Infallible>;
+    type Item = Result<Change<String, Target>, !>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         while self.pending.is_empty() {

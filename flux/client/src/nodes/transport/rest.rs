@@ -134,7 +134,7 @@ impl Rest {
             .query("service", &open.service)
             .query("cluster_id", &open.cluster_id)
             // A new watch has no state, which is different from having the state of revision 0.
-            .query("since", &Some(open.after_revision).filter(|_| open.min_revision == 0))
+            .query("since", &(open.min_revision == 0).then_some(open.after_revision))
             .query("min_revision", &open.min_revision)
             .query("wait", &format!("{}s", wait.as_secs()));
         let request = Request { watcher: Some(watcher), ..request };

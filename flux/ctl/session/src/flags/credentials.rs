@@ -1,6 +1,5 @@
 //! The global flags for a token and for TLS.
 
-use std::convert::Infallible;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
@@ -37,7 +36,7 @@ pub struct CredentialFlags {
     key_file: Option<PathBuf>,
 }
 
-fn secret(text: &str) -> Result<Secret, Infallible> {
+fn secret(text: &str) -> Result<Secret, !> {
     Ok(Secret(text.to_owned()))
 }
 

@@ -1,6 +1,5 @@
 //! Keeps a call waiting at the registry, and responds to the queries of `registryctl logs` that it returns.
 
-use std::convert::Infallible;
 use std::time::{Duration, SystemTime};
 
 use flux_client::internal::retry_pause;
@@ -18,7 +17,7 @@ const CALL_GAP: Duration = Duration::from_millis(10);
 /// The pause after a refusal.
 const REFUSAL_GAP: Duration = Duration::from_secs(5);
 
-pub(super) async fn serve(session: &Session<'_>, capture: &Capture, service: &str, host: &str) -> Infallible {
+pub(super) async fn serve(session: &Session<'_>, capture: &Capture, service: &str, host: &str) -> ! {
     let mut idle = ServeLogsRequest::default();
     (idle.service, idle.host, idle.wait_ms) = (service.to_owned(), host.to_owned(), HOLD_MS);
     idle.id = format!("{:016x}", capture.store.source());

@@ -7,7 +7,6 @@
 //! A waiter that has crashed keeps its place in the queue until its session expires. It can therefore still get the lock,
 //! and its `--min-hold` then applies.
 
-use std::convert::Infallible;
 use std::ffi::OsString;
 use std::future::pending;
 use std::io;
@@ -91,7 +90,7 @@ pub(crate) async fn lock(session: &Session<'_>, flags: &Lock) -> Result<(), CliE
             signals.handle(session, &family, &hangups),
             pass_on_hangups,
         );
-        pending::<Infallible>().await
+        pending::<!>().await
     };
     tokio::select! {
         biased;
@@ -228,9 +227,9 @@ fn start(
 }
 
 /// Has the kernel continue this process at the lock's deadline, so that it ends the command even after a SIGSTOP.
-async fn resume_at_deadline(guard: &LockGuard, ttl: Duration) -> Infallible {
+async fn resume_at_deadline(guard: &LockGuard, ttl: Duration) -> ! {
     let event = SigEvent::new(SigevNotify::SigevSignal { signal: SIGCONT, si_value: 0 });
-    let Ok(mut timer) = Timer::new(ClockId::CLOCK_MONOTONIC, event) else { return pending().await };
+    let Ok(mut timer) = Timer::new(ClockId::CLOCK_MONOTONIC, event) else { pending::<!>().await };
     loop {
         let left = guard.deadline().saturating_duration_since(Instant::now());
         // It fails only for a time that is out of range.

@@ -1,6 +1,5 @@
 //! `registryctl run`: sets up the process, and runs the event loop in it.
 
-use std::convert::Infallible;
 use std::rc::Rc;
 
 use flux_runtime::systemd;
@@ -68,7 +67,7 @@ pub(crate) async fn run_program(session: &Session<'_>, flags: &Run) -> Result<()
             signals.handle(session, &family, &reloads),
             control::serve(session, flags, socket, &reloads),
         );
-        std::future::pending::<Infallible>().await
+        std::future::pending::<!>().await
     };
     tokio::select! {
         biased;
@@ -108,7 +107,7 @@ async fn supervise(
             session.log(&format!("moving from {name} to {new}, from which this host reaches the registry"));
             next = Some(new);
             stop.cancel();
-            std::future::pending::<Infallible>().await
+            std::future::pending::<!>().await
         };
         let result = tokio::select! {
             biased;

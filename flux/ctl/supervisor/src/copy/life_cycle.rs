@@ -4,7 +4,6 @@ mod instance;
 mod server;
 mod spared;
 
-use std::convert::Infallible;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::rc::Rc;
@@ -148,7 +147,7 @@ impl<'a, 's> CopyTask<'a, 's> {
             let serve = async {
                 match server.as_mut() {
                     Some(server) => server.serve(self, running).await,
-                    None => Ok(self.work(name, running, *is_adopted).await),
+                    None => self.work(name, running, *is_adopted).await,
                 }
             };
             let end = tokio::select! {
@@ -207,7 +206,7 @@ impl<'a, 's> CopyTask<'a, 's> {
     }
 
     /// Brings up a worker.
-    async fn work(&self, name: &str, running: &Rc<dyn Program>, is_adopted: bool) -> Infallible {
+    async fn work(&self, name: &str, running: &Rc<dyn Program>, is_adopted: bool) -> ! {
         if !is_adopted {
             self.await_worker(name, &**running).await;
         }
@@ -262,7 +261,7 @@ impl<'a, 's> CopyTask<'a, 's> {
                 let hint = if is_by_hand { "; a second Ctrl-C shortens the wait" } else { "" };
                 session.log(&format!("{name}: waiting up to {limit} (--grace) for its job{hint}"));
             }
-            std::future::pending::<Infallible>().await
+            std::future::pending::<!>().await
         };
         let stopped = tokio::select! {
             biased;

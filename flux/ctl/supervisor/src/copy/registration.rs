@@ -298,7 +298,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     }
 
     /// Keeps the record for a handover, and logs lost leases.
-    pub async fn keep(&self) -> std::convert::Infallible {
+    pub async fn keep(&self) -> ! {
         let mut last = None;
         while let Some(registration) = self.registration() {
             let mut record = wire::Instance { reg_rev: registration.reg_rev(), ..(&self.instance).into() };

@@ -3,7 +3,6 @@
 //!
 //! A failure after the `exec` would end the copies. So the new program first runs as a child, and checks that it can continue.
 
-use std::convert::Infallible;
 use std::ffi::{CString, OsString};
 use std::fmt;
 use std::fs::File;
@@ -138,7 +137,7 @@ pub fn check<'a>(session: &'a mut Session<'_>, flags: &'a Run) -> LocalBoxFuture
 }
 
 /// Executes this process's command line again. After a failure, nothing has changed.
-pub(crate) fn execute(inheritance: &Inheritance, _prepared: Prepared) -> io::Result<Infallible> {
+pub(crate) fn execute(inheritance: &Inheritance, _prepared: Prepared) -> io::Result<!> {
     let file = store(inheritance)?;
     let own = (VARIABLE.into(), format!("{}:{}", std::process::id(), file.as_raw_fd()).into());
     let variables = std::env::vars_os().filter(|(name, _)| name != VARIABLE).chain([own]);
@@ -149,7 +148,7 @@ pub(crate) fn execute(inheritance: &Inheritance, _prepared: Prepared) -> io::Res
         std::env::args_os().map(|word| CString::new(word.into_vec())).collect::<Result<Vec<_>, _>>()?;
     let descriptors = [inheritance.descriptors(), vec![file.as_raw_fd()]].concat();
     let result = (descriptors.iter().try_for_each(|fd| sys::set_inherited(*fd, true)))
-        .and_then(|()| Ok(execvpe(&line[0], &line, &variables)?));
+        .and_then(|()| execvpe(&line[0], &line, &variables).map_err(io::Error::from));
     descriptors.iter().for_each(|fd| _ = sys::set_inherited(*fd, false));
     result
 }

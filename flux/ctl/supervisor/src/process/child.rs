@@ -4,7 +4,6 @@ mod handles;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::ffi::{OsStr, OsString};
 use std::io;
 use std::ops::Range;
@@ -206,7 +205,7 @@ impl Child {
     /// Keeps the guard informed of the copy's process groups. It has no other way to find a process that has replaced
     /// both its group and its environment, as under `su -`. Do not use it on an adopted copy, whose guard may be of a
     /// release that kills at the first line.
-    pub async fn report_groups(&self) -> Infallible {
+    pub async fn report_groups(&self) -> ! {
         let mut reported = BTreeSet::new();
         loop {
             sleep(REPORT_INTERVAL).await;

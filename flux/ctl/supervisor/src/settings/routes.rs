@@ -1,6 +1,5 @@
 //! The part of `run` that adds missing routes and finds the service's addresses.
 
-use std::convert::Infallible;
 use std::time::Duration;
 
 use flux_client::RoutesChange;
@@ -31,7 +30,7 @@ const LOOKUP_PAUSE: Duration = Duration::from_millis(50);
 pub(crate) async fn add_missing<'a>(
     session: &'a Session<'_>,
     flags: &'a Run,
-) -> Result<impl Future<Output = Infallible> + 'a, CliError> {
+) -> Result<impl Future<Output = !> + 'a, CliError> {
     let (service, launch) = (flags.instance.service.as_str(), Launch::first(flags.clone()));
     let routes = flags.routes.parse(service)?;
     flags.routes.warn_of_unused(session, &routes);

@@ -86,7 +86,7 @@ impl HistoryCheck {
 
     fn lineage(&self) -> Option<Lineage> {
         let own = self.node.watchable().read(|catalog| catalog.lineage().clone());
-        Some(own).filter(|_| !failpoints::is(Bug::HistoriesNotCompared))
+        (!failpoints::is(Bug::HistoriesNotCompared)).then_some(own)
     }
 
     fn diverged(&self) -> MutexGuard<'_, BTreeMap<u64, Position>> {

@@ -1,7 +1,6 @@
 //! Combines the gRPC services of a [`PeerServer`] and serves them on the peer port.
 
 use std::{
-    convert::Infallible,
     io,
     net::SocketAddr,
     task::{Context, Poll},
@@ -42,10 +41,10 @@ impl PeerService {
 
 impl Service<http::Request<Body>> for PeerService {
     type Response = http::Response<Body>;
-    type Error = Infallible;
-    type Future = BoxFuture<'static, Result<Self::Response, Infallible>>;
+    type Error = !;
+    type Future = BoxFuture<'static, Result<Self::Response, !>>;
 
-    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), !>> {
         Poll::Ready(Ok(()))
     }
 

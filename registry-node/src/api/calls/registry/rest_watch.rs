@@ -1,6 +1,6 @@
 //! Watches over REST: long polls and server-sent events.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use axum::{
     Extension,
@@ -113,7 +113,7 @@ async fn long_poll(
 fn polled(
     messages: impl Iterator<Item = pb::WatchResponse> + Send,
     history: Option<(String, bool)>,
-) -> impl Stream<Item = Result<Bytes, Infallible>> + Send {
+) -> impl Stream<Item = Result<Bytes, !>> + Send {
     let end = history.map_or(Bytes::from_static(b"]}"), |(position, is_lost)| {
         format!(r#"],"history":{},"historyLost":{is_lost}}}"#, serde_json::Value::from(position)).into()
     });
@@ -140,7 +140,7 @@ async fn server_sent(
     api: Api,
     mut watcher: Watcher,
     stop: CancellationToken,
-) -> Result<impl Stream<Item = Result<sse::Event, Infallible>>, Problem> {
+) -> Result<impl Stream<Item = Result<sse::Event, !>>, Problem> {
     let first = match watcher.current_progress() {
         Ok(_) => None,
         Err(error) => Some(stop.run_until_cancelled(watcher.next()).await.unwrap_or(Err(error))),

@@ -1,6 +1,6 @@
 //! The `Sync` call: a participant's feed as a gRPC stream, or as a long poll over REST.
 
-use std::{convert::Infallible, time::Duration};
+use std::time::Duration;
 
 use axum::{
     body::Body,
@@ -145,7 +145,7 @@ pub async fn over_rest(
         serde_json::to_writer(&mut text, &message).expect("messages serialize to JSON");
         Bytes::from(text)
     });
-    let body = stream::iter(texts.chain([Bytes::from_static(b"]}")]).map(Ok::<_, Infallible>));
+    let body = stream::iter(texts.chain([Bytes::from_static(b"]}")]).map(Ok::<_, !>));
     let body = Body::from_stream(slow_consumer::track_reads(body));
     Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
 }

@@ -4,7 +4,6 @@
 //! responding, however late, whereas a hung one does not.
 
 use std::cell::Cell;
-use std::convert::Infallible;
 use std::time::Duration;
 
 use flux_plan::Health;
@@ -39,7 +38,7 @@ enum Outcome {
 
 impl Check {
     /// Calls `report` at the start, after each change, and at each check while the copy is silent.
-    pub async fn monitor(&self, report: impl Fn(Health)) -> Infallible {
+    pub async fn monitor(&self, report: impl Fn(Health)) -> ! {
         // Without a timeout of its own, that of the probe has grown during a slow start.
         let silence_max =
             if self.has_own_timeout { self.probe.timeout.max(SILENCE_MIN) } else { SILENCE_MIN };

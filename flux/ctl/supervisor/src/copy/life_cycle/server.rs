@@ -1,6 +1,5 @@
 //! Brings up a copy that has a port: its health check, the deploy's checks, its registration and the ready barrier.
 
-use std::convert::Infallible;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -81,11 +80,7 @@ impl<'a, 's> Server<'a, 's> {
     }
 
     /// Makes the copy ready and keeps its record. It is called again for a copy whose drain was cancelled.
-    pub async fn serve(
-        &mut self,
-        task: &CopyTask<'_, '_>,
-        running: &Rc<dyn Program>,
-    ) -> Result<Infallible, CliError> {
+    pub async fn serve(&mut self, task: &CopyTask<'_, '_>, running: &Rc<dyn Program>) -> Result<!, CliError> {
         let (context, flags) = (&task.context, &task.release.launch.flags);
         let role = if self.was_healthy { Role::First } else { task.start.role };
         let limit =
@@ -116,11 +111,11 @@ impl<'a, 's> Server<'a, 's> {
             }
             task.rank_substitute(&**running, false);
             context.send(Event::Ready(self.entry.resting.get()));
-            Ok(Box::pin(self.entry.keep()).await)
+            Box::pin(self.entry.keep()).await
         };
         tokio::select! {
             biased;
-            never = Box::pin(check.monitor(|health| context.send(Event::Checked(health)))) => Ok(never),
+            never = Box::pin(check.monitor(|health| context.send(Event::Checked(health)))) => never,
             result = keep_ready => result,
         }
     }
@@ -189,7 +184,7 @@ impl<'a, 's> Server<'a, 's> {
         let pass_calls = async {
             stalled.notified().await;
             entry.register_for_checks().await?;
-            std::future::pending::<Result<Infallible, CliError>>().await
+            std::future::pending::<Result<!, CliError>>().await
         };
         let stall = (task.start.stops_first && has_calls).then_some(&stalled);
         let result = tokio::select! {
