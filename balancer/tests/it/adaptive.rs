@@ -147,8 +147,10 @@ async fn gets_leave_an_instance_that_hangs_except_the_one_that_may_block_it() {
 async fn response_with_retry_after_is_not_repeated() {
     let system =
         System::start("", 1, &[("", "HTTP/1.1 503 No\r\nretry-after: 9\r\ncontent-length: 0\r\n\r\n")]).await;
-    let status =
-        eventually("a request is shed", async || (system.bad_requests() > 0).then_some(system.get().await));
+    let status = eventually("a request is shed", async || {
+        let status = system.get().await;
+        (system.bad_requests() > 0).then_some(status)
+    });
     assert_eq!(status.await, 503);
 }
 

@@ -165,7 +165,7 @@ async fn client(nth: u32, balancers: Vec<String>, every: Duration, stats: Arc<Mu
     let mut at = nth as usize % balancers.len();
     let mut kept = None;
     let mut ticks = load::pace(every * nth / CLIENTS, every);
-    for sequence in 0_u64.. {
+    for sequence in 0..u64::MAX {
         let current = || stats.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if !current().full_speed {
             ticks.tick().await;

@@ -44,7 +44,7 @@ if (($# == 0)); then
   tsc --project "$tests/tsconfig.json" &
   types=$!
   eslint --config "$tests/eslint.config.js" --max-warnings 0 registry-node balancer "$tests" "$example"
-  tsc --allowJs --checkJs --noEmit --strict --skipLibCheck --target es2023 --lib es2023 --module nodenext "$example"
+  tsc --allowJs --checkJs --noEmit --strict --skipLibCheck --target es2023 --lib es2023 --types node --module nodenext "$example"
   wait "$types"
 fi
 playwright test --config "$tests/playwright.config.js" "$@"
