@@ -39,7 +39,7 @@ def save() -> None:
 
 def is_record_current() -> bool:
     """Whether Cargo has compiled nothing since `save`. The sources of a later build are unknown."""
-    builds = (build for depth in ("*", "*/*") for build in TARGET.glob(f"{depth}/.fingerprint/*/invoked.timestamp"))
+    builds = (build for depth in ("*", "*/*") for build in TARGET.glob(f"{depth}/build/*/*/fingerprint/invoked.timestamp"))
     return RECORD.exists() and all(build.stat().st_mtime_ns < RECORD.stat().st_mtime_ns for build in builds)
 
 
