@@ -41,7 +41,8 @@ while not os.path.exists("/root/stop") and time.monotonic() < end:
 def pack(archive: Path, programs: list[str], *files: str) -> None:
     """Writes the file system of an image, with this system's `programs`, their libraries and further `files`."""
     libraries = set(re.findall(r"(/\S+) \(0x", run("ldd", *programs, capture_output=True, text=True).stdout))
-    run("tar", "-chPf", archive, "--transform=s,^/,,", *programs, *libraries, *files)
+    # Without the cache, the loader finds only the libraries in its default directories.
+    run("tar", "-chPf", archive, "--transform=s,^/,,", *programs, *libraries, "/etc/ld.so.cache", *files)
 
 
 def import_redis(host: Host) -> None:
