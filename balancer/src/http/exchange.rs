@@ -649,11 +649,13 @@ impl<'a, D: Downstream> Exchange<'a, D> {
         let timeout =
             if is_stream && download.awaiting_upstream { limits.tunnel_idle } else { limits.body_idle };
         let moved_at = download.last_progress.max(self.upload.last_progress);
-        self.note_moving_body(moved_at, true);
         let idle_at = moved_at + timeout;
+        // The sockets' buffers hide a slow client's progress for minutes, so a body that waits for it counts as moving.
+        let awaits_client = !is_stream && !download.awaiting_upstream;
+        self.note_moving_body(if awaits_client { idle_at.max(clock::now()) } else { moved_at }, true);
         let at = self.context.clamp_to_deadline(idle_at);
         ready!(self.downstream.timer().poll(cx, at));
-        if !is_stream && !download.awaiting_upstream {
+        if awaits_client {
             ready!(self.poll_paused_download(cx, moved_at));
         }
         if self.awaits_endpoint(download) && !is_stream {

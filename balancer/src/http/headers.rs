@@ -271,6 +271,13 @@ pub fn is_event_stream(fields: &Fields) -> bool {
     essence.trim_ascii().eq_ignore_ascii_case(b"text/event-stream")
 }
 
+/// Whether a response is a file that a browser saves.
+pub fn is_attachment(fields: &Fields) -> bool {
+    let kinds =
+        fields.get_all(b"content-disposition").filter_map(|value| value.split(|byte| *byte == b';').next());
+    kinds.map(<[u8]>::trim_ascii).any(|kind| kind.eq_ignore_ascii_case(b"attachment"))
+}
+
 /// Whether a request asks for server-sent events and nothing else, as `EventSource` does.
 pub fn accepts_only_events(fields: &Fields) -> bool {
     fields.get_all(b"accept").next().is_some_and(|kind| kind.eq_ignore_ascii_case(b"text/event-stream"))

@@ -8,23 +8,25 @@ use http::Method;
 
 use super::Exchange;
 use crate::http::downstream::Downstream;
+use crate::http::headers;
 use crate::{clock, grpc};
 
 /// How often a paused download looks whether other clients need its place.
 const PAUSE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl<D: Downstream> Exchange<'_, D> {
-    /// Tells a draining endpoint when the body has last moved. The response to a GET may be a feed that never ends, unless
-    /// it has a length, and so may a gRPC call.
+    /// Tells a draining endpoint that the body counts as moving at `moved_at`. The response to a GET may never end, unless
+    /// it is a file, and neither may a gRPC call.
     pub(super) fn note_moving_body(&self, moved_at: Instant, has_response: bool) {
         let Some(endpoint) = self.context.metrics.shared_endpoint() else { return };
         if self.context.worker.endpoints.draining_since(endpoint).is_none() {
             return;
         }
         let request = self.downstream.request();
-        let has_length = has_response && matches!(self.response.framing, Some(Framing::Length(_)));
+        let has_length = matches!(self.response.framing, Some(Framing::Length(_)));
+        let is_file = has_response && (has_length || headers::is_attachment(&self.response.fields));
         let is_call = self.downstream.is_grpc() || grpc::is_web_call(&request.fields);
-        if (has_length || request.method != Method::GET) && !is_call {
+        if (is_file || request.method != Method::GET) && !is_call {
             endpoint.note_moving_body(moved_at);
         }
     }

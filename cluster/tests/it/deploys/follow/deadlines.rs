@@ -61,18 +61,34 @@ fn request_that_awaits_its_response_has_the_response_timeout() {
     });
 }
 
-#[test]
-fn download_that_keeps_moving_outlasts_the_default_deadline() {
+/// Starts the download of `path` and a reload, reads nothing for `pause`, and expects a body of `length` bytes.
+fn download_outlasts_the_default_deadline(path: &str, pause: Duration, length: usize) {
     let internal = free_address();
-    with_cluster(site("follow_moving", internal), async |cluster| {
+    with_cluster(site(&format!("follow_{}", &path[1..]), internal), async |cluster| {
         let site = Site::start(cluster, 1, "--version good1 --internal").await;
         site.expect(0, "service set web --internal --wait").await;
-        let mut file = get(internal, "/file").await;
+        let mut file = get(internal, path).await;
         file.read_u8().await.unwrap();
         let _reload = site.command(&reload(&site));
+        sleep(pause).await;
         let text = response(file).await.unwrap();
-        assert!(text.ends_with(&"x".repeat(84)), "{text}");
+        assert_eq!(text.split_once("\r\n\r\n").map(|(_, body)| body.len()), Some(length));
     });
+}
+
+#[test]
+fn file_that_keeps_moving_outlasts_the_default_deadline() {
+    download_outlasts_the_default_deadline("/file", Duration::ZERO, 84);
+}
+
+#[test]
+fn attachment_of_unknown_length_outlasts_the_default_deadline() {
+    download_outlasts_the_default_deadline("/export", Duration::ZERO, 84);
+}
+
+#[test]
+fn file_that_waits_for_its_client_outlasts_the_default_deadline() {
+    download_outlasts_the_default_deadline("/large", Duration::from_secs(45), 64_000_000);
 }
 
 #[test]

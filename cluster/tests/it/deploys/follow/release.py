@@ -15,7 +15,7 @@ lock     works, unless another copy runs
 worker   has no port
 caller   serves / by calling its own service at $WEB_URL
 
-GET /download and GET /until-close do not end, GET /report takes 36 s, and GET /file 42 s.
+GET /download and GET /until-close do not end, GET /report takes 36 s, and GET /file and GET /export 42 s. GET /large has 64 MB.
 The program creates the file VERSION.first in the directory $MARKS at its first request.
 """
 
@@ -48,8 +48,12 @@ class Handler(BaseHTTPRequestHandler):
                 self.wfile.write(b"x")
                 self.wfile.flush()
                 time.sleep(0.5)
-        elif self.path == "/file":
-            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 84\r\n\r\n")
+        elif self.path == "/large":
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 64000000\r\n\r\n" + b"x" * 64_000_000)
+        elif self.path in ("/file", "/export"):
+            header = b"Content-Length: 84" if self.path == "/file" else b"Content-Disposition: attachment; filename=a.csv"
+            self.wfile.write(b"HTTP/1.0 200 OK\r\n" + header + b"\r\n\r\n")
+            self.close_connection = True
             for _ in range(84):
                 self.wfile.write(b"x")
                 self.wfile.flush()

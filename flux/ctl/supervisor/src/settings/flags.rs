@@ -169,7 +169,7 @@ pub struct Run {
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     start_timeout: Option<Duration>,
     /// How long open requests may last once a copy drains. The wait for the service's --min-ready has the same limit
-    /// [default: 30s, or the longest response timeout of the service and its routes, up to 10m].
+    /// [default: 30s, and up to 10m for a longer response timeout, a download or an upload. A given value limits those too].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     deadline: Option<Duration>,
     /// How long requests wait for the next copy if a replacement leaves the service without one, at most 1h. After a crash,
