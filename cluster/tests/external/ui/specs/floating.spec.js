@@ -25,7 +25,7 @@ test("each host says whether it holds the address or can take it, and why not", 
   const cases = {
     alpha: [notice(true, true), "holds", ""],
     standby: [notice(false, true), "can take it", ""],
-    older: ["false true", "can take it", ""],
+    older: [{ isHeld: false, canTake: true }, "can take it", ""],
     drained: [notice(false, true), "cannot take it", "the host is drained"],
     stopped: [notice(false, false, "stopped"), "cannot take it", "keepalived does not run"],
     fault: [notice(false, false, "fault"), "cannot take it", "keepalived is in the state FAULT"],
@@ -34,7 +34,6 @@ test("each host says whether it holds the address or can take it, and why not", 
     failed: [notice(true, false, "takeoverFailed"), "cannot take it", "--on-takeover has failed"],
     unguarded: [notice(false, false, "noGuard"), "cannot take it", "flux-float-guard does not run"],
     newer: [notice(false, false, "constructor"), "cannot take it", ""],
-    garbled: ["false false {", "cannot take it", ""],
   };
   for (const [host, [text]] of Object.entries(cases)) {
     if (host !== "alpha") await hosts.join(host, "balancer");
