@@ -4,6 +4,7 @@ pub(crate) mod barrier;
 pub mod certificates;
 pub(crate) mod deploy;
 pub(crate) mod deploy_routing;
+pub(crate) mod notices;
 pub(crate) mod participant;
 pub(crate) mod routes;
 pub(crate) mod settings;

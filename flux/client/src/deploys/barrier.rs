@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 use self::budget_wait::BudgetWait;
 use self::in_use::InUseSince;
 pub use self::report::{BarrierOutcome, BarrierReport, Budget, Unconfirmed};
-use crate::deploys::tables::{notices, notices_request};
+use crate::deploys::notices::{notices, notices_request};
 use crate::nodes::failover::{Dispatcher, final_error};
 use crate::nodes::transport::call::Call;
 use crate::{Code, Error};

@@ -8,7 +8,8 @@ pub use flux_records::certificates::*;
 use flux_records::{NoticeKey, Topic};
 use proto::registry::v1 as wire;
 
-use crate::deploys::tables::{Problem, ProblemKind, Table, notices, notices_request};
+use crate::deploys::notices::{notices, notices_request};
+use crate::deploys::tables::{Problem, ProblemKind, Table};
 use crate::{Client, Error};
 
 /// What one balancer has reported about certificates.

@@ -8,12 +8,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub use flux_records::Table;
-use flux_records::{Notice, Topic};
+use flux_records::Topic;
 use proto::registry::v1 as wire;
 
 pub use self::barrier::{TableBarrier, TableOutcome};
 use self::watch::Reader;
 pub use self::watch::TableWatch;
+pub use crate::deploys::notices::notices;
+use crate::deploys::notices::notices_request;
 use crate::{Client, Error};
 
 /// A value and the revision that set it.
@@ -121,17 +123,6 @@ pub struct Problem {
     pub kind: ProblemKind,
     /// The description for operators. It is cut to 512 bytes.
     pub reason: String,
-}
-
-/// Iterates over the notices in a [report](Client::reports_on).
-pub fn notices(report: &wire::ParticipantReport) -> impl Iterator<Item = Notice> {
-    report.notices.iter().filter_map(|json| Notice::decode(json))
-}
-
-/// Returns the request for the notices of a topic, which may be limited to one service.
-pub(crate) fn notices_request(topic: Topic, service: Option<&str>) -> wire::ListReportsRequest {
-    let service = service.unwrap_or_default().to_owned();
-    wire::ListReportsRequest { topic: topic.name(), service, ..Default::default() }
 }
 
 #[doc(hidden)]

@@ -6,7 +6,7 @@ use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
 use flux_records::{Notice, Topic};
 use proto::registry::v1 as wire;
 
-use crate::deploys::tables::{notices, notices_request};
+use crate::deploys::notices::{notices, notices_request};
 use crate::nodes::failover::Dispatcher;
 use crate::{BarrierOutcome, BarrierReport, Error, Instance};
 
