@@ -107,18 +107,19 @@ impl Deadlines {
         health: Health,
         now: Instant,
     ) -> Decision {
-        let current = self.update(id, |Instance { record, deadlines }| {
+        let is_known = self.update(id, |Instance { record, deadlines }| {
             let checks = if record.reg_rev == reg_rev { record.spec.checks() } else { &[] };
             let (check, due) = checks.iter().zip(deadlines).find(|(known, _)| known.id == check)?;
             if check.health != Health::Critical {
                 *due = deadline(check, now, None).max(*due);
             }
-            Some(check.health)
+            // The balancers keep an instance that has only missed its TTL, so they must learn that it reports a failure.
+            Some(check.health == health && !check.has_missed_ttl())
         });
-        match current.flatten() {
+        match is_known.flatten() {
             None => Decision::Gone,
             Some(_) if self.pending.contains(id) => Decision::Wait,
-            Some(current) if current == health => Decision::Accepted,
+            Some(true) => Decision::Accepted,
             Some(_) if self.pending.len() >= PENDING_MAX => Decision::Wait,
             Some(_) => {
                 self.set_pending(id, true);
