@@ -97,7 +97,7 @@ impl State {
                 (member.record.clone(), has_stopped, member.is_up() && member.is_verified)
             });
             let Some((record, has_stopped, is_up)) = reviewed else { continue };
-            if is_up {
+            if is_up && !self.is_on_standby(&record) {
                 self.end_vacancies(&record.service, |vacancy| takes_place_of(&record, &vacancy.record));
             } else if has_stopped && record.intent == InstanceStatus::Serve {
                 self.open_vacancy(record, now);
@@ -129,6 +129,12 @@ impl State {
 
     fn vacancies_of(&self, service: &str) -> &[Vacancy] {
         self.vacancies.by_service.get(service).map_or(&[], Vec::as_slice)
+    }
+
+    /// Such a copy gets no request, so it cannot take the place of another.
+    fn is_on_standby(&self, record: &Record) -> bool {
+        let deploy = self.deploys().get(&record.service);
+        deploy.is_some_and(|deploy| deploy.is_standby && deploy.new == record.version)
     }
 
     fn stops_first(&self, service: &str) -> bool {
