@@ -98,7 +98,7 @@ pub struct File {
     pub max_concurrent_streams: Option<u32>,
     /// Time for the new process of an [upgrade](balancer.md#upgrade-in-place) to become ready. Default: `30s`.
     pub upgrade_timeout: Option<GoDuration>,
-    /// Time for open requests to finish at shutdown. Default: `10s`.
+    /// Time for open requests to finish at shutdown. Default: `30s`.
     pub drain_grace: Option<GoDuration>,
     /// Client connections, divided equally among the worker threads and capped by the [open file limit](balancer.md#resources).
     /// Further connections wait in the kernel. Default: `16384`.

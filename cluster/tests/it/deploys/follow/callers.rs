@@ -107,7 +107,8 @@ fn caller_obeys_a_pause_and_waits_for_a_copy_that_is_coming() {
         site.expect(0, "service stop web --wait").await;
         assert!(web.pick().await.expect_err("it is stopped").to_string().contains("stopped"));
         site.expect(0, "service resume web --wait").await;
-        assert_eq!(calls_during(&web, site.deploy(0, "slow2 --stop-first")).await, ["good1", "slow2"]);
+        let deploy = site.expect(0, "deploy web slow2 --stop-first --hold 1s");
+        assert_eq!(calls_during(&web, deploy).await, ["good1", "slow2"]);
     });
 }
 
