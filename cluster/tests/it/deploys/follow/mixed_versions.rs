@@ -79,7 +79,9 @@ fn deploy_ends_and_keys_and_locks_work_during_an_upgrade() {
 
         for exe in [EXE.into(), released()] {
             site.exe = exe;
-            assert!(site.expect(6, "restart web").await.contains("upgrade it"));
+            let refused = site.command("restart web").wait_with_output().await.expect("it is our child");
+            assert_eq!(refused.status.code(), Some(6));
+            assert!(String::from_utf8_lossy(&refused.stderr).contains("upgrade it"), "{refused:?}");
             site.expect(6, "lock leader --no-wait -- true").await;
             for key in ["good3", "good4"] {
                 assert_eq!(site.expect(0, &format!("kv get {key}")).await, "kept");
