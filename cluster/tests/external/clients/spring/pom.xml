@@ -6,7 +6,7 @@
   <parent>
     <groupId>org.springframework.boot</groupId>
     <artifactId>spring-boot-starter-parent</artifactId>
-    <version>4.0.10</version>
+    <version>4.2.1</version>
     <relativePath/>
   </parent>
 
@@ -23,7 +23,7 @@
 
   <properties>
     <java.version>25</java.version>
-    <spring-cloud.version>2025.1.5</spring-cloud.version>
+    <spring-cloud.version>2026.0.1</spring-cloud.version>
     <!-- The test sets this with -Doutput=DIRECTORY. -->
     <output>${java.io.tmpdir}/spring-clients</output>
   </properties>
