@@ -68,10 +68,10 @@ fn download_outlasts_the_default_deadline(path: &str, pause: Duration, length: u
         let site = Site::start(cluster, 1, "--version good1 --internal").await;
         site.expect(0, "service set web --internal --wait").await;
         let mut file = get(internal, path).await;
-        file.read_u8().await.unwrap();
+        file.read_u8().await.expect("the response begins");
         let _reload = site.command(&reload(&site));
         sleep(pause).await;
-        let text = response(file).await.unwrap();
+        let text = response(file).await.expect("it is not cut");
         assert_eq!(text.split_once("\r\n\r\n").map(|(_, body)| body.len()), Some(length));
     });
 }
