@@ -266,16 +266,17 @@ pub fn local_reply_fields(reply: &LocalReplyParts<'_>, date: &str, out: &mut imp
 
 /// Whether a response is a stream of server-sent events, which may be idle indefinitely.
 pub fn is_event_stream(fields: &Fields) -> bool {
-    let kind = fields.first(Name::ContentType).unwrap_or_default();
-    let essence = kind.split(|&b| b == b';').next().unwrap_or_default();
-    essence.trim_ascii().eq_ignore_ascii_case(b"text/event-stream")
+    fields.first(Name::ContentType).is_some_and(|value| has_type(value, b"text/event-stream"))
 }
 
 /// Whether a response is a file that a browser saves.
 pub fn is_attachment(fields: &Fields) -> bool {
-    let kinds =
-        fields.get_all(b"content-disposition").filter_map(|value| value.split(|byte| *byte == b';').next());
-    kinds.map(<[u8]>::trim_ascii).any(|kind| kind.eq_ignore_ascii_case(b"attachment"))
+    fields.get_all(b"content-disposition").any(|value| has_type(value, b"attachment"))
+}
+
+/// Whether a field's value is `name`, apart from its parameters.
+fn has_type(value: &[u8], name: &[u8]) -> bool {
+    value.split(|&b| b == b';').next().unwrap_or_default().trim_ascii().eq_ignore_ascii_case(name)
 }
 
 /// Whether a request asks for server-sent events and nothing else, as `EventSource` does.
