@@ -72,7 +72,8 @@ fn download_outlasts_the_default_deadline(path: &str, pause: Duration, length: u
         let _reload = site.command(&reload(&site));
         sleep(pause).await;
         let text = response(file).await.expect("it is not cut");
-        assert_eq!(text.split_once("\r\n\r\n").map(|(_, body)| body.len()), Some(length));
+        let (_, body) = text.split_once("\r\n\r\n").expect("a head");
+        assert!(body == "x".repeat(length), "got {} of {length} bytes", body.len());
     });
 }
 

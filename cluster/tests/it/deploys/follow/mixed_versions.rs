@@ -5,6 +5,7 @@ use std::{path::PathBuf, time::Duration};
 use cluster::{Cluster, Options};
 use flux::DeployPhase;
 use nix::sys::signal::kill;
+use tokio::time::timeout;
 
 use super::{Site, Traffic, full_size, one_node};
 use crate::support::{EXE, TIMEOUT, eventually, rest_urls, steady, with_cluster};
@@ -79,7 +80,8 @@ fn deploy_ends_and_keys_and_locks_work_during_an_upgrade() {
 
         for exe in [EXE.into(), released()] {
             site.exe = exe;
-            let refused = site.command("restart web").wait_with_output().await.expect("it is our child");
+            let refused = timeout(TIMEOUT, site.command("restart web").wait_with_output()).await;
+            let refused = refused.expect("the command ends").expect("it is our child");
             assert_eq!(refused.status.code(), Some(6));
             assert!(String::from_utf8_lossy(&refused.stderr).contains("upgrade it"), "{refused:?}");
             site.expect(6, "lock leader --no-wait -- true").await;
