@@ -73,6 +73,8 @@ cpu_bound_steps() {
     if selected tests system; then step "build of the other tests" "${tests[@]}" --no-run; fi
     if selected lint; then
         step "clippy" cargo lint
+        # The workspace turns on the SDK's injected bugs, which an application leaves off.
+        step "the SDK compiles with its default features" cargo check -p flux
         # With examples and all features, rustdoc reuses the dependencies that clippy has just checked.
         step "rustdoc" env RUSTDOCFLAGS="-D warnings" \
             cargo doc --workspace --all-features --lib --examples --bin jepsen --bin registryctl --no-deps --quiet

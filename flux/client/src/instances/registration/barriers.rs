@@ -3,11 +3,11 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use failpoints::Bug;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::{Command, DRAIN_MIN, Registration, ShutdownOptions, deadline, retirement};
 use crate::deploys::barrier::Subject;
+use crate::injected::injected_bug;
 use crate::log::warn;
 use crate::nodes::failover::cannot_serve;
 use crate::{Barrier, BarrierOutcome, BarrierReport, Code, DEADLINE_DEFAULT, Error};
@@ -91,7 +91,7 @@ impl Registration {
         }
         let is_lost =
             result.as_ref().is_err_and(|error| matches!(error.code(), Code::NotFound | Code::Superseded));
-        if is_lost && !failpoints::is(Bug::LapsedCopyNotDrained) {
+        if is_lost && !injected_bug!(LapsedCopyNotDrained) {
             result = match self.request(Command::Reinstate).await {
                 Ok(()) => {
                     retirement::wait(&self.dispatcher, self.instance(), deadline, true, &mut observe).await
