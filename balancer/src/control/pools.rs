@@ -10,7 +10,7 @@ use super::endpoint_set::EndpointSet;
 use super::endpoint_state::{EndpointState, Policy};
 use super::record::{Deploys, PreviousTraffic, Record, Traffic};
 use crate::pause::{Mode, Pause, Pauses, Wait};
-use crate::pool::{Pool, Split, Splits};
+use crate::pool::{Deploy, Pool, Split, Splits};
 use crate::route::{Routes, Selector};
 use crate::table::Table;
 
@@ -227,7 +227,7 @@ impl Pools {
             let count = endpoints.matching(&whole).count();
             if count > 0 {
                 let deploy = self.deploys.get(&**service);
-                let barred = deploy.filter(|deploy| deploy.is_standby).map(|deploy| deploy.new.as_str());
+                let barred = deploy.and_then(Deploy::standby_version);
                 let previous = self.previous_traffic.get(&**service).map_or(&[][..], Vec::as_slice);
                 let rule = flux_client::rotation::VersionRule { shares, previous, barred };
                 let deploy = deploy.filter(|it| !it.is_standby).cloned();

@@ -8,6 +8,7 @@ use tracing::{info, warn};
 
 use super::Control;
 use super::record::Change;
+use super::state::SavedVacancy;
 use super::store::{Saved, Store};
 
 /// The delay after a failed save. A full disk usually stays full for a while.
@@ -117,10 +118,6 @@ impl Control {
             self.sources.withheld = std::mem::take(&mut saved.withheld_routes);
             self.internal.restore(std::mem::take(&mut saved.internal), std::mem::take(&mut saved.calls));
             self.pauses.restore(std::mem::take(&mut saved.pauses), &mut self.state);
-            for mut vacancy in std::mem::take(&mut saved.vacancies) {
-                self.sources.read_tags(&mut vacancy.record);
-                self.state.restore_vacancy(vacancy, Instant::now());
-            }
         }
         match loaded {
             Some(Ok(Some(saved))) if !saved.records.is_empty() => {
@@ -133,6 +130,8 @@ impl Control {
                 let records = saved.records.into_iter().map(Arc::unwrap_or_clone).collect();
                 let reset = Change::Reset { revision: saved.revision, records };
                 self.apply_change(reset, Instant::now());
+                // The saved records are no news, so none of them may end a vacancy.
+                self.restore_vacancies(saved.vacancies);
                 self.state.set_traffic(saved.traffic, 0);
                 self.state.set_previous_traffic(saved.previous_traffic);
                 self.state.set_deploys(saved.deploys);
@@ -146,7 +145,16 @@ impl Control {
                 let _ = self.discovery.restored.set((Instant::now(), age));
             }
             Some(Err(error)) => warn!(%error, "cannot read the saved endpoints; starting without them"),
-            Some(Ok(_)) | None => {}
+            Some(Ok(Some(saved))) => self.restore_vacancies(saved.vacancies),
+            Some(Ok(None)) | None => {}
         }
+    }
+
+    fn restore_vacancies(&mut self, vacancies: Vec<SavedVacancy>) {
+        for mut vacancy in vacancies {
+            self.sources.read_tags(&mut vacancy.record);
+            self.state.restore_vacancy(vacancy, Instant::now());
+        }
+        self.merge_routes(Instant::now());
     }
 }

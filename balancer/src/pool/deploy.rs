@@ -72,6 +72,11 @@ pub struct RequestTraits {
 }
 
 impl Deploy {
+    /// Returns the version that is on standby behind the recorded one.
+    pub fn standby_version(&self) -> Option<&str> {
+        self.is_standby.then_some(&self.new)
+    }
+
     /// Returns the version that a request must go to, or `None` if the traffic shares decide. `cookie` is the version
     /// that its cookie names, and `draw` is a uniform number.
     pub fn side_for(&self, request: &RequestTraits, cookie: Option<Side>, draw: u64) -> Option<Side> {

@@ -20,6 +20,7 @@ mod routed;
 mod same_address;
 mod silent_hosts;
 mod traffic;
+mod vacancies;
 
 /// Drives a [`State`] with a script. Each line is `AT_MS COMMAND ...`, and the output shows the pool after each line.
 ///

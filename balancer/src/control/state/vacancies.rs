@@ -17,6 +17,7 @@ use crate::control::endpoint_state::{EndpointState, Verdict};
 use crate::control::pools::health_path;
 use crate::control::record::{InstanceStatus, Record};
 use crate::pause::Wait;
+use crate::pool::Deploy;
 use crate::route::Selector;
 
 /// The limit on the vacancies of one service. The oldest makes room.
@@ -76,7 +77,9 @@ impl State {
     /// Applies a new registration. Nothing is gained by waiting for a successor that an operator keeps out of rotation.
     pub(super) fn note_successor(&mut self, record: &Record) {
         if record.intent != InstanceStatus::Serve && !record.is_being_replaced() {
-            self.end_vacancies(&record.service, |vacancy| takes_place_of(record, &vacancy.record));
+            self.end_vacancies(&record.service, |Vacancy { record: lost, .. }| {
+                record.incarnation > lost.incarnation && takes_place_of(record, lost)
+            });
         }
     }
 
@@ -133,8 +136,7 @@ impl State {
 
     /// Such a copy gets no request, so it cannot take the place of another.
     fn is_on_standby(&self, record: &Record) -> bool {
-        let deploy = self.deploys().get(&record.service);
-        deploy.is_some_and(|deploy| deploy.is_standby && deploy.new == record.version)
+        self.deploys().get(&record.service).and_then(Deploy::standby_version) == Some(&record.version)
     }
 
     fn stops_first(&self, service: &str) -> bool {
