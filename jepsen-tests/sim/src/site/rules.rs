@@ -375,6 +375,11 @@ pub fn unrest(site: &Site) -> Option<String> {
             }
         }
     }
+    if let Some(proxy) =
+        site.proxies.iter().find(|proxy| !recorded_phases(site, proxy).contains(&Phase::Serving))
+    {
+        return Some(format!("Settled: the roster does not have lb-{} as serving", proxy.party.0));
+    }
     let holding = site.proxies.iter().find(|proxy| {
         proxy
             .serving()
