@@ -80,7 +80,7 @@ pub(super) struct Watch {
 }
 
 /// Returns the request stream of a watch, which stays open until the guard is dropped.
-pub(super) fn requests(open: pb::WatchOpen) -> (Request<impl Stream<Item = pb::WatchRequest>>, DropGuard) {
+fn requests(open: pb::WatchOpen) -> (Request<impl Stream<Item = pb::WatchRequest>>, DropGuard) {
     open_stream(pb::WatchRequest { kind: Some(pb::watch_request::Kind::Open(open)) })
 }
 

@@ -1,5 +1,5 @@
-//! Simulated balancers. Each has its own connections and makes the calls of a real one: it joins the roster, watches all
-//! services, long-polls the service settings, and acknowledges each new revision, or else twice a second.
+//! Simulated balancers. Each has its own connections and makes the calls of a real one: it joins the roster, follows the
+//! feed of all services, and acknowledges each new revision, or else twice a second.
 //!
 //! They skip the records in each message. The SDK would decode them, which takes minutes for 1,000 copies of a large
 //! catalog. The intervals and timeouts are the SDK's.
@@ -15,16 +15,14 @@ use std::{
 use anyhow::{Context as _, Result, bail};
 use http::uri::PathAndQuery;
 use proto::registry::v1 as pb;
-use proto::registry::v1::{
-    acknowledge_response::Result as Receipt, deploys_client::DeploysClient, settings_client::SettingsClient,
-};
+use proto::registry::v1::{acknowledge_response::Result as Receipt, deploys_client::DeploysClient};
 use tokio::{
     sync::{Semaphore, watch},
     task::JoinSet,
     time::{Instant, sleep, timeout},
 };
 use tonic::{
-    Response, Status,
+    Request, Response, Status,
     client::Grpc,
     transport::{Channel, Endpoint},
 };
@@ -36,9 +34,7 @@ use crate::registry::watchers::Reset;
 pub(super) const STARTING_MAX: usize = 16;
 /// The interval between acknowledgements when nothing changes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a node holds a poll of the service settings.
-const SETTINGS_WAIT_MS: u32 = 2_000;
-/// The timeout of a call, and the silence after which a watch moves to another node.
+/// The timeout of a call, and the silence after which a feed moves to another node.
 const TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause after a failure.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
@@ -109,9 +105,17 @@ struct Balancer {
     nodes: Vec<(String, Channel)>,
     /// The index of the node that receives the calls.
     leader: AtomicUsize,
-    /// The cluster id and the revision that the watch has received.
-    position: watch::Sender<(String, u64)>,
+    position: watch::Sender<Position>,
     progress: watch::Sender<Progress>,
+}
+
+/// The end of the last whole step of a feed.
+#[derive(Clone, Default)]
+struct Position {
+    cluster_id: String,
+    revision: u64,
+    history: String,
+    cursor: String,
 }
 
 impl Balancer {
@@ -121,10 +125,10 @@ impl Balancer {
         self.join().await;
         let release_permit = async {
             // This fails only if the sender is dropped, and `self` holds it.
-            drop(self.position.subscribe().wait_for(|(_, revision)| *revision > 0).await);
+            drop(self.position.subscribe().wait_for(|position| position.revision > 0).await);
             drop(permit);
         };
-        tokio::join!(self.watch(begun), release_permit, self.acknowledge(), self.poll_settings());
+        tokio::join!(self.follow_feed(begun), release_permit, self.acknowledge());
     }
 
     fn id(&self) -> String {
@@ -180,7 +184,7 @@ impl Balancer {
     async fn acknowledge(&self) {
         let (mut position, mut base_seq) = (self.position.subscribe(), 0);
         for seq in 1..=u64::MAX {
-            let (cluster_id, revision) = position.borrow_and_update().clone();
+            let Position { cluster_id, revision, .. } = position.borrow_and_update().clone();
             let request = pb::AcknowledgeRequest {
                 id: self.id(),
                 cluster_id,
@@ -206,75 +210,74 @@ impl Balancer {
         }
     }
 
-    async fn poll_settings(&self) {
-        loop {
-            let request = pb::ListSettingsRequest { wait_ms: SETTINGS_WAIT_MS, ..Default::default() };
-            self.call(|channel| async move { SettingsClient::new(channel).list_settings(request).await })
-                .await;
-        }
-    }
-
-    /// Watches one node, and resumes on the next after a failure. The balancers are spread evenly over the nodes.
-    async fn watch(&self, begun: Instant) {
+    /// Follows the feed of one node, and resumes on the next after a failure. The balancers are spread evenly over the nodes.
+    async fn follow_feed(&self, begun: Instant) {
         for (_, channel) in self.nodes.iter().cycle().skip(self.nth % self.nodes.len()) {
             if let Err(error) = Box::pin(self.read_stream(channel.clone(), begun)).await {
-                self.pause_after(format!("watch: {error:#}")).await;
+                self.pause_after(format!("feed: {error:#}")).await;
             }
         }
     }
 
     async fn read_stream(&self, channel: Channel, begun: Instant) -> Result<()> {
-        let (cluster_id, after_revision) = self.position.borrow().clone();
-        let open =
-            pb::WatchOpen { cluster_id, after_revision, watcher: self.id(), ..pb::WatchOpen::default() };
-        let (requests, _guard) = crate::registry::watchers::requests(open);
+        let Position { cluster_id, revision, history, cursor } = self.position.borrow().clone();
+        let request = Request::new(pb::SyncRequest {
+            cluster_id,
+            after_revision: revision,
+            history,
+            cursor,
+            participant: self.id(),
+            ..pb::SyncRequest::default()
+        });
         let mut client = Grpc::new(channel);
         timeout(TIMEOUT, client.ready()).await??;
-        let path = PathAndQuery::from_static("/registry.v1.Registry/Watch");
-        let opening = client.streaming(requests, path, ProstCodec::<_, WatchResponse>::default());
+        let path = PathAndQuery::from_static("/registry.v1.Tables/Sync");
+        let opening = client.server_streaming(request, path, ProstCodec::<_, SyncResponse>::default());
         let mut messages = timeout(TIMEOUT, opening).await??.into_inner();
+        let mut has_snapshot = false;
         loop {
             let message =
                 timeout(TIMEOUT, messages.message()).await??.context("the node ended the stream")?;
-            let header = message.header.context("the message has no header")?;
-            let (revision, snapshots) = match (message.reset, message.events) {
-                (Some(Reset { more: true }), _) => continue,
-                (Some(_), _) => (header.revision, 1),
-                (_, Some(Events { events })) => (events.last().map_or(0, |event| event.revision), 0),
-                (None, None) => (header.revision, 0),
-            };
-            if revision > self.position.borrow().1 {
-                self.position.send_replace((header.cluster_id, revision));
-                self.progress.send_modify(|progress| {
-                    if std::mem::replace(&mut progress.revisions[self.nth], revision) == 0 {
-                        progress.first_catalog_millis.push(begun.elapsed().as_secs_f64() * 1e3);
-                    }
-                    progress.snapshots += snapshots;
-                });
+            has_snapshot |= message.reset.is_some();
+            if !message.continues && message.reset.as_ref().is_none_or(|reset| !reset.more) {
+                self.end_step(message, std::mem::take(&mut has_snapshot), begun)?;
             }
         }
     }
+
+    /// Records the position of the step that `message` ends.
+    fn end_step(&self, message: SyncResponse, has_snapshot: bool, begun: Instant) -> Result<()> {
+        let header = message.header.context("the message has no header")?;
+        let has_advanced = self.position.send_if_modified(|position| {
+            (position.cluster_id, position.history) = (header.cluster_id, message.history);
+            if !message.cursor.is_empty() {
+                position.cursor = message.cursor;
+            }
+            std::mem::replace(&mut position.revision, header.revision) < header.revision
+        });
+        if has_advanced || has_snapshot {
+            self.progress.send_modify(|progress| {
+                if std::mem::replace(&mut progress.revisions[self.nth], header.revision) == 0 {
+                    progress.first_catalog_millis.push(begun.elapsed().as_secs_f64() * 1e3);
+                }
+                progress.snapshots += usize::from(has_snapshot);
+            });
+        }
+        Ok(())
+    }
 }
 
-/// [`pb::WatchResponse`] without the records. A message with neither a reset nor events reports progress.
+/// [`pb::SyncResponse`] without the records, the settings and the rows.
 #[derive(Clone, PartialEq, prost::Message)]
-struct WatchResponse {
+struct SyncResponse {
     #[prost(message, optional, tag = "1")]
     header: Option<pb::ResponseHeader>,
     #[prost(message, optional, tag = "2")]
     reset: Option<Reset>,
-    #[prost(message, optional, tag = "3")]
-    events: Option<Events>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Events {
-    #[prost(message, repeated, tag = "1")]
-    events: Vec<Event>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-struct Event {
-    #[prost(uint64, tag = "1")]
-    revision: u64,
+    #[prost(bool, tag = "5")]
+    continues: bool,
+    #[prost(string, tag = "8")]
+    cursor: String,
+    #[prost(string, tag = "14")]
+    history: String,
 }
