@@ -90,10 +90,9 @@ fn dead_host_is_one_problem_and_stops_the_heartbeats_until_it_is_drained() {
 
         first.ctl("hosts drain second").await.ok();
         await_state(&first, "off").await;
-        first.ctl("deploy web v3 --stop-first --hold 1s").await.ok();
         first.ctl("hosts heartbeat").await.ok();
         assert_eq!(monitor.beats.load(SeqCst), 3);
-        first.ctl("hosts resume second --deadline 1s").await.fails(4, "has missed the deploy of web v3");
+        first.ctl("hosts resume second --deadline 1s").await.fails(4, "has missed the deploy of web v2");
     });
 }
 

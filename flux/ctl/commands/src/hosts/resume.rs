@@ -79,7 +79,7 @@ pub(super) async fn run(session: &mut Session<'_>, flags: &Resume) -> Result<(),
     })
 }
 
-/// Names the versions that were deployed during the drain, and that the host does not run yet. If the registry cannot be
+/// Names the versions that were deployed without the host, and that it does not run yet. If the registry cannot be
 /// read, the waits that follow say so.
 async fn name_missed_releases(session: &Session<'_>, host: &wire::Host, drain: &HostDrain) {
     let placements =
@@ -97,7 +97,7 @@ async fn name_missed_releases(session: &Session<'_>, host: &wire::Host, drain: &
             deploy.outcome == Some(DeployOutcome::Promoted) && deploy.from_version != deploy.to_version
         });
         let is_missed = |deploy: &&Deploy| {
-            drain.at_ms > 0 && deploy.stages.iter().any(|stage| stage.began_at_ms >= drain.at_ms)
+            !deploy.hosts.iter().any(|other| other.name == placement.host && other.state == "done")
         };
         if let Some(Deploy { to_version: version, .. }) = last.filter(is_missed) {
             session.log(&format!(
