@@ -40,6 +40,15 @@ link.sendall(b"GET /health HTTP/1.0\\r\\n\\r\\n")
 print(link.recv(12).decode())
 """
 
+# Stands in for `nft`, and empties the table once, between a write of the firewall and its next read.
+FLUSH_AFTER_WRITE = """#!/bin/sh
+/usr/sbin/nft "$@" || exit
+if [ "$1" = --file ] && [ ! -e /run/flux-firewall/flushed ]; then
+    /usr/sbin/nft flush table inet flux
+    touch /run/flux-firewall/flushed
+fi
+"""
+
 
 def ipv4(number: int) -> str:
     return f"198.18.0.{number}"
@@ -131,9 +140,19 @@ def only_the_public_is_dropped(site: Site, host: Host, outsider: str, ports: lis
 
 
 def table_returns(host: Host, outsider: str, ports: list[int]) -> None:
+    def await_rules() -> None:
+        eventually("the rules return", lambda: "drop" in host.output("nft list table inet flux"), 10)
+
     for command in ("nft flush ruleset", "nft flush table inet flux"):
         host.run(command)
-        eventually("the rules return", lambda: "drop" in host.output("nft list table inet flux"), 10)
+        await_rules()
+    stand_in = host.root / "usr/local/sbin/nft"
+    stand_in.touch(0o755)
+    stand_in.write_text(FLUSH_AFTER_WRITE)
+    host.run("nft flush ruleset")
+    eventually("the new table is emptied", lambda: "flushed" in host.run("ls /run/flux-firewall"), 10)
+    await_rules()
+    stand_in.unlink()
     host.run("systemctl stop flux-firewall.service")
     expect("dropped", outsider, ipv4(1), *ports)
     host.run("systemctl start flux-firewall.service")

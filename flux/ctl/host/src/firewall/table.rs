@@ -8,14 +8,15 @@ use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::process::Stdio;
 use std::time::Duration;
 
 use flux_input::network::PRIVATE;
 use flux_session::host::layout::Layout;
 use ipnet::IpNet;
-use nix::sys::socket::{self, AddressFamily, NetlinkAddr, SockFlag, SockProtocol, SockType};
+use nix::libc;
+use nix::sys::socket::{self, AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType};
 use tokio::io::AsyncWriteExt;
 use tokio::net::UdpSocket;
 use tokio::process::Command;
@@ -28,6 +29,10 @@ const NFT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The netlink group `NFNLGRP_NFTABLES`, as a mask.
 const CHANGES_GROUP: u32 = 1 << 6;
+
+/// The types of the netlink request for the generation of the rules, and of its response.
+const GET_GENERATION: u16 = (libc::NFNL_SUBSYS_NFTABLES << 8 | libc::NFT_MSG_GETGEN) as u16;
+const NEW_GENERATION: u16 = (libc::NFNL_SUBSYS_NFTABLES << 8 | libc::NFT_MSG_NEWGEN) as u16;
 
 /// The closed ports, and the addresses that may still connect to them.
 #[derive(Clone, PartialEq, Eq)]
@@ -102,10 +107,39 @@ impl Table {
         self.applied = None;
         // A fragment that is too short to have the flags does not match the first rule, and is dropped.
         let statements = "tcp flags & (syn | ack) != syn return\ncounter drop";
+        // If the kernel has no nftables, `nft` has the better message.
+        let before = generation();
         nft(&["--file", "-"], &rules.script("flux", "", statements)).await?;
-        self.applied = Some((rules, nft(&LIST, "").await?));
+        let listing = nft(&LIST, "").await?;
+        let changes = before
+            .and_then(|before| Ok(generation()?.wrapping_sub(before)))
+            .map_err(|error| format!("cannot read the generation of the kernel's rules: {error}"))?;
+        // After a change by another program, the listing may not be that of `rules`. The next round then writes them again.
+        self.applied = (changes == 1).then_some((rules, listing));
         Ok(())
     }
+}
+
+fn netfilter_socket() -> nix::Result<OwnedFd> {
+    let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
+    socket::socket(AddressFamily::Netlink, SockType::Raw, flags, SockProtocol::NetlinkNetFilter)
+}
+
+/// Returns the low bits of the kernel's count of transactions on all tables. `nft` does not show it.
+fn generation() -> io::Result<u16> {
+    // Both messages begin with a `nlmsghdr` of 16 bytes, and a `nfgenmsg` of four.
+    let mut message = [0; 20];
+    message[..4].copy_from_slice(&20_u32.to_ne_bytes());
+    message[4..6].copy_from_slice(&GET_GENERATION.to_ne_bytes());
+    message[6..8].copy_from_slice(&(libc::NLM_F_REQUEST as u16).to_ne_bytes());
+    let socket = netfilter_socket()?;
+    // The kernel queues its response before `send` returns.
+    socket::send(socket.as_raw_fd(), &message, MsgFlags::empty())?;
+    socket::recv(socket.as_raw_fd(), &mut message, MsgFlags::empty())?;
+    if message[4..6] != NEW_GENERATION.to_ne_bytes() {
+        return Err(io::Error::other("the kernel has refused the request"));
+    }
+    Ok(u16::from_be_bytes([message[18], message[19]]))
 }
 
 /// Runs `nft`, and returns its output or its complaint.
@@ -136,9 +170,7 @@ pub(super) struct Notices(UdpSocket);
 
 impl Notices {
     pub fn subscribe() -> io::Result<Notices> {
-        let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
-        let socket =
-            socket::socket(AddressFamily::Netlink, SockType::Raw, flags, SockProtocol::NetlinkNetFilter)?;
+        let socket = netfilter_socket()?;
         socket::bind(socket.as_raw_fd(), &NetlinkAddr::new(0, CHANGES_GROUP))?;
         Ok(Notices(UdpSocket::from_std(socket.into())?))
     }
