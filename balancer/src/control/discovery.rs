@@ -2,6 +2,7 @@
 
 use failpoints::Bug;
 use flux_probe::{Definition, key};
+use flux_records::slot::{SLOT_KEY, SlotLabel};
 use flux_records::wait::Succession;
 
 use super::record::{
@@ -129,6 +130,7 @@ fn record(instance: &flux_client::Instance) -> Record {
         probe_options: ProbeOptions { service, host, port, scheme, timeout, statuses }.shared(),
         is_being_checked: instance.metadata.contains_key(flux_records::CHECKING_KEY),
         succession: Succession::of(&instance.metadata),
+        slot: instance.metadata.get(SLOT_KEY).and_then(|label| Some(SlotLabel::parse(label)?.slot)),
         has_automatic_port: flux_client::rotation::has_automatic_port(&instance.metadata),
         deadline: instance
             .metadata

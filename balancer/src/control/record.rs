@@ -71,6 +71,9 @@ pub struct Record {
     /// Set if it is a supervisor's copy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub succession: Option<Succession>,
+    /// The number of its slot among the copies of its supervisor.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slot: Option<u32>,
     /// See [`flux_client::rotation::has_automatic_port`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_automatic_port: bool,

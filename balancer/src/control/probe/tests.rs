@@ -16,6 +16,7 @@ fn order(port: u16, path: &str, method: Option<Probe>) -> ProbeOrder {
     let record = Record {
         is_being_checked: false,
         succession: None,
+        slot: None,
         has_automatic_port: false,
         deadline: None,
         id: "a".into(),

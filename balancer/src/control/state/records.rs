@@ -162,7 +162,7 @@ impl State {
             (starts_draining && record.is_being_replaced()).then(|| record.clone()).or(reverted)
         {
             self.open_vacancy(lost, now);
-        } else if is_registration {
+        } else {
             self.note_successor(&record.clone());
         }
         if is_new_here && displaces {

@@ -66,6 +66,7 @@ fn record(id: &str, url: Option<&str>) -> Record {
         is_consul_check: false,
         is_being_checked: false,
         succession: None,
+        slot: None,
         has_automatic_port: true,
         deadline: None,
         fallback_address: None,

@@ -1,7 +1,8 @@
 //! Decides for which services a request waits if it finds no endpoint.
 //!
 //! A supervisor's copy leaves a *vacancy* when it is lost, or when it drains in order to make room for its successor. The vacancy
-//! ends when a copy with the same host and tags is up, or after the [wait time](flux_records::wait). Any other drain leaves none.
+//! ends when a copy with the same host and tags is up, when the successor in its slot is taken out, or after the
+//! [wait time](flux_records::wait). Any other drain leaves none.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -26,6 +27,8 @@ const PER_SERVICE_MAX: usize = 64;
 struct Vacancy {
     record: Arc<Record>,
     until: Instant,
+    /// The catalog revision at the loss. A successor registers after it.
+    revision: u64,
 }
 
 /// A vacancy in the cache on disk.
@@ -51,19 +54,24 @@ fn takes_place_of(new: &Record, old: &Record) -> bool {
     has_same_host(new, old) && new.tags.has_same_names(&old.tags)
 }
 
+fn has_same_slot(new: &Record, old: &Record) -> bool {
+    takes_place_of(new, old) && new.slot == old.slot
+}
+
 impl State {
     /// Notes that requests may wait for the successor of `record`, if it has a supervisor.
     pub(super) fn open_vacancy(&mut self, record: Arc<Record>, now: Instant) {
         let is_awaited = record.is_being_replaced() || !failpoints::is(Bug::CrashNotAwaited);
         if let Some(succession) = record.succession.filter(|_| is_awaited) {
-            self.add_vacancy(Vacancy { record, until: now + succession.wait_after_loss() });
+            self.add_vacancy(record, now + succession.wait_after_loss());
         }
     }
 
-    fn add_vacancy(&mut self, new: Vacancy) {
+    fn add_vacancy(&mut self, record: Arc<Record>, until: Instant) {
+        let new = Vacancy { revision: self.revision.max(record.incarnation), record, until };
         let service: Arc<str> = new.record.service.as_str().into();
         let vacancies = self.vacancies.by_service.entry(service.clone()).or_default();
-        match vacancies.iter_mut().find(|old| takes_place_of(&new.record, &old.record)) {
+        match vacancies.iter_mut().find(|old| has_same_slot(&new.record, &old.record)) {
             Some(old) if old.until < new.until => *old = new,
             Some(_) => {}
             None => vacancies.push(new),
@@ -74,11 +82,11 @@ impl State {
         self.update_wait(service);
     }
 
-    /// Applies a new registration. Nothing is gained by waiting for a successor that an operator keeps out of rotation.
+    /// Applies a new or changed record. Nothing is gained by waiting for a successor that an operator keeps out of rotation.
     pub(super) fn note_successor(&mut self, record: &Record) {
         if record.intent != InstanceStatus::Serve && !record.is_being_replaced() {
-            self.end_vacancies(&record.service, |Vacancy { record: lost, .. }| {
-                record.incarnation > lost.incarnation && takes_place_of(record, lost)
+            self.end_vacancies(&record.service, |vacancy| {
+                record.incarnation > vacancy.revision && has_same_slot(record, &vacancy.record)
             });
         }
     }
@@ -189,6 +197,6 @@ impl State {
         let left =
             until.duration_since(SystemTime::now()).unwrap_or_default().min(succession.wait_after_loss());
         self.retagged.insert(record.service.as_str().into());
-        self.add_vacancy(Vacancy { record: Arc::new(record), until: now + left });
+        self.add_vacancy(Arc::new(record), now + left);
     }
 }

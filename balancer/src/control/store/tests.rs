@@ -26,6 +26,7 @@ fn record() -> Record {
         is_consul_check: false,
         is_being_checked: false,
         succession: None,
+        slot: None,
         has_automatic_port: false,
         deadline: None,
         fallback_address: None,
