@@ -226,13 +226,12 @@ impl UpstreamSelector {
         body: RequestBody,
     ) -> Option<Selection> {
         // Nothing was sent, so the wait costs the request neither an attempt nor a token of the budget.
-        if fault == Fault::Connect && body != RequestBody::Consumed {
-            let has_used_up_attempts = self.tried.len() > 1 && !self.retry.allows(fault, body);
-            if (has_used_up_attempts || !pick::has_healthy_endpoint(context, &self.tried))
-                && let Some(service) = self.awaited_service(context, endpoint)
-            {
-                return Some(hold(context, service));
-            }
+        if fault == Fault::Connect
+            && body != RequestBody::Consumed
+            && (self.retry.is_used_up(fault, body) || !pick::has_healthy_endpoint(context, &self.tried))
+            && let Some(service) = self.awaited_service(context, endpoint)
+        {
+            return Some(hold(context, service));
         }
         let decision = self.retry.after(fault, body);
         let is_last =

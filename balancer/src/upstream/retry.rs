@@ -128,6 +128,11 @@ impl RetryState {
         self.clone().after(fault, body) != RetryDecision::GiveUp
     }
 
+    /// Whether the request has been retried, and may not be again after `fault`.
+    pub fn is_used_up(&self, fault: Fault, body: RequestBody) -> bool {
+        self.attempts > 0 && !self.allows(fault, body)
+    }
+
     /// Records a failed attempt and decides whether to retry.
     pub fn after(&mut self, fault: Fault, body: RequestBody) -> RetryDecision {
         self.attempts += 1;

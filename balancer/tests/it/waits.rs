@@ -43,6 +43,25 @@ async fn post_waits_for_the_successor_of_a_crashed_copy() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn post_waits_although_more_copies_have_crashed_than_it_has_attempts() {
+    let (registry, first, lb) = system(&supervised("2m")).await;
+    let mut copies = vec![first];
+    for id in ["b", "c", "d", "e", "f", "g", "h"] {
+        let copy = Backend::start(id);
+        registry.register_as(id, &copy.url(), &supervised("2m"));
+        site::wait_until_up(&lb, id).await;
+        copies.push(copy);
+    }
+    copies.iter_mut().for_each(Backend::kill);
+    let address = lb.http;
+    let post = tokio::spawn(async move { client::post(address, "/post", "hello").await });
+    lb.wait_for_rotation(&[]).await;
+    let new = Backend::start("new");
+    registry.register_as("new", &new.url(), &supervised("2m"));
+    assert_eq!(post.await.unwrap().unwrap().status, 200);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn service_that_stays_dead_is_refused_at_once_after_its_wait_time() {
     let (registry, mut old, lb) = system(&supervised("3s")).await;
     let other = Backend::start("other");
