@@ -31,7 +31,9 @@ pub(super) fn assign(fleet: Fleet<'_>, supervisor: &Supervisor) -> Assignment {
         fleet.takes_part(&versions, it, supervisor) && (it.kind == DeployKind::Version || !has_first_start)
     });
     // A host that has missed a deploy with `--stop-first` catches up before it takes part in the next.
-    let trial = versions.running.as_ref().map(|running| running.new.as_str());
+    // Its old copies may have the version to which a rollback returns, but they are not on trial.
+    let joined = versions.running.as_ref().filter(|running| running.id == supervisor.report.deploy_id);
+    let trial = joined.map(|running| running.new.as_str());
     let catches_up =
         follows && !orders.stops_old && has_missed_stop(fleet, supervisor, &versions.current, trial);
     let deploy = deploy.filter(|deploy| !catches_up || deploy.outcome == Some(DeployOutcome::Promoted));

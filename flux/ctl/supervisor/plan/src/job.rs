@@ -103,9 +103,9 @@ impl Job {
 }
 
 impl Plan {
-    /// Returns whether no job is running, and no deploy that this supervisor takes part in.
+    /// Returns whether no job is running, and no deploy that this supervisor takes part in or catches up with.
     pub fn can_reload(&self) -> bool {
-        self.assignment.deploy_id == 0 && self.job.is_none()
+        self.assignment.deploy_id == 0 && !self.orders.stops_old && self.job.is_none()
     }
 
     /// Asks for new copies of `version`, if the plan [can](Plan::can_reload). Returns their release.

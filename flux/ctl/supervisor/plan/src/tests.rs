@@ -350,6 +350,15 @@ fn copies_make_room_outside_a_deploy() {
 }
 
 #[test]
+fn reload_waits_until_a_missed_deploy_has_stopped_the_old_copies() {
+    let mut host = Host::serving(|_| {});
+    assert_eq!(host.order("v2", None, 0, Orders { stops_old: true, ..Orders::default() }), "force 1");
+    assert!(!host.plan.can_reload());
+    assert_eq!(host.end(1) + &host.assign("v2", None, 0), "first 2 v2");
+    assert!(host.plan.can_reload());
+}
+
+#[test]
 fn old_ports_lead_to_a_copy_on_trial_only_if_it_runs_alone() {
     let mut host = Host::deploying();
     assert_eq!(host.plan.current_copy(0), Some(host.copies[0]));

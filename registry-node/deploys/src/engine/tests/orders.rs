@@ -277,6 +277,22 @@ fn host_that_has_missed_a_stop_catches_up_before_it_joins_the_next_deploy() {
 }
 
 #[test]
+fn host_that_has_missed_a_stop_does_not_overlap_during_the_rollback() {
+    let mut world = World::supervised(&["a", "b"], &profile());
+    world.host("b").is_silent = true;
+    world.pass(10 * SECOND);
+    world.request(deploy("v2", DeployPlan { stop_first: true, ..plan() })).unwrap();
+    world.reach(Phase::Done, 100);
+    // The rollback waits for the balancers, so it has not ordered its own stop when the host returns.
+    world.applies_settings = false;
+    world.request(ROLL_BACK).unwrap();
+    world.events.clear();
+    world.host("b").is_silent = false;
+    world.pass(3 * SECOND);
+    assert_eq!(world.events[..2], ["b stop v1", "b start v2"]);
+}
+
+#[test]
 fn stop_first_stops_every_copy_before_it_starts_one() {
     let mut world = World::supervised(&["a", "b"], &profile());
     let stop_first = |version| deploy(version, DeployPlan { stop_first: true, ..plan() });
