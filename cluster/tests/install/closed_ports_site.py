@@ -122,10 +122,27 @@ def public_cluster(site: Site, packages: str, address: Callable[[int], str]) -> 
     assert "Status: active" in first.run("ufw status")
     check()
 
+    change_address(first, second)
     second.run("dpkg --remove flux")
     assert not has_table(second)
     first.run("registryctl hosts remove host-2")
     eventually("a removed host is dropped", lambda: probe(second.namespace, address(1), 5000) == {"dropped"}, 20)
+
+
+def change_address(first: Host, second: Host) -> None:
+    """The second host keeps connecting from its old address for as long as it has that."""
+    run("ip", "netns", "exec", second.namespace, "sysctl", "-qw", "net.ipv4.conf.eth1.promote_secondaries=1")
+    run("ip", "-n", second.namespace, "address", "add", f"{ipv4(22)}/24", "dev", "eth1")
+    (second.root / "root/admin.token").write_text(first.run("registryctl token create mover --grant admin"))
+    command = f"registryctl hosts address {ipv4(22)} --admin-token-file admin.token"
+    assert f"`registryctl hosts firewall --allow {ipv4(2)} --on all`" in failure(second, command)
+    for host in (first, second):
+        host.run(f"registryctl hosts firewall --allow {ipv4(2)}")
+    second.run(command)
+    eventually("the moved host serves", lambda: serves(second, "web"))
+    run("ip", "-n", second.namespace, "address", "delete", f"{ipv4(2)}/24", "dev", "eth1")
+    first.run(f"registryctl hosts firewall --remove {ipv4(2)}")
+    expect("open", second.namespace, ipv4(1), *ports_of(first, "web"))
 
 
 def upgrade(site: Site, packages: str, released: str) -> None:

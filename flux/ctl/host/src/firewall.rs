@@ -5,11 +5,13 @@
 //! | `command` | `hosts firewall`, which admits further networks |
 //! | `server` | `flux-firewall.service`, which supervisors tell of each port before a program listens there |
 //! | `trial` | Finding the callers that an upgrade would shut out |
+//! | `moves` | Refusing a change of address with which the hosts would shut each other out |
 //! | `ports` | Which ports are closed, and for how long |
 //! | `table` | The nftables table |
 //! | `state` | The files |
 
 pub(crate) mod command;
+pub(crate) mod moves;
 mod ports;
 pub(crate) mod server;
 pub(crate) mod state;

@@ -124,6 +124,10 @@ async fn move_host(
     let marker = layout.read(MARKER)?;
     if new.address != old.address {
         check(layout, &old, &new)?;
+        // With --nodes, the other hosts are moving too.
+        if layout.is_system && flags.nodes.is_empty() {
+            crate::firewall::moves::check(layout, old.address, new.address)?;
+        }
         // The new address is listed too, in case the command is killed and then given a third.
         let listed = format!("{}{}\n{}\n", marker.unwrap_or_default(), old.address, new.address);
         changes.write(MARKER, &listed, 0o600, None)?;
