@@ -84,7 +84,7 @@ fn judge(host: &HostStatus, findings: &[Finding]) -> Option<Finding> {
             Severity::Problem,
             "is down",
             format!(
-                "{start}; to deploy without it meanwhile, run `{drain}`; {remove}",
+                "{start}; if it stays off for a while, run `{drain}`; {remove}",
                 drain = command!("registryctl hosts drain {}", name),
             ),
         ),
