@@ -3032,7 +3032,7 @@ pub struct BarrierResponse {
     /// The seconds that are left of `min_drain_ms`, rounded up.
     #[prost(uint32, tag = "8")]
     pub min_drain_left_s: u32,
-    /// In a drain, the IP addresses of the balancers that have not applied it, including the stopped ones.
+    /// The IP addresses of the balancers that may not know the instance's state, including the stopped ones.
     #[prost(string, repeated, tag = "9")]
     pub unaware: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// In a confirmed drain of a service without `min_drain_ms`, the seconds for which its recent clients of DNS, Consul or

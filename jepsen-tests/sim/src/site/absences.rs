@@ -46,7 +46,8 @@ pub async fn start_without_registry(site: Rc<Site>) {
     site.links.set_fault(balancer.party, None);
 }
 
-/// Cuts a balancer off during three deploys, one of which stops first, and then restarts a supervisor.
+/// Cuts a balancer off during three deploys, one of which stops first, and then restarts a supervisor. The first deploy may
+/// repair a version that keeps crashing, whose copies have had no drain.
 pub async fn deploy_while_lost(site: Rc<Site>) {
     let (Some(service), [balancer, _]) = (overlapping_service(&site), &site.proxies[..]) else { return };
     sleep(RECONNECT_TIME * 2).await;
@@ -55,6 +56,11 @@ pub async fn deploy_while_lost(site: Rc<Site>) {
     site.links.set_fault(balancer.party, Some(LinkFault::Cut));
     let absence = async {
         sleep(rules::LOST_TIME).await;
+        if site.one_in(3) {
+            site.count("crash loops without a balancer");
+            service.failing_version.replace(Some(service.version.borrow().clone()));
+            old.iter().for_each(|copy| site.end(copy));
+        }
         let stopping_first = site.pick(&["good891", "good892", "good893"]);
         for version in ["good891", "good892", "good893"] {
             if version == stopping_first {

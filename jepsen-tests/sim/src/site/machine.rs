@@ -60,7 +60,8 @@ impl SimMachine {
         let listener = Listener { since: copy.listens_at, is_hung: copy.condition.get() == Condition::Hung };
         site.ports.listen(&copy.address, listener);
         site.copies.borrow_mut().push(copy.clone());
-        if copy.version.starts_with("crash") {
+        let is_failing = self.unit.service.failing_version.borrow().as_ref() == Some(&copy.version);
+        if is_failing || copy.version.starts_with("crash") {
             site.end(&copy);
         }
         copy

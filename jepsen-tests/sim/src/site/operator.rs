@@ -148,9 +148,7 @@ pub async fn release(site: Rc<Site>, service: Rc<Service>) {
                 rules::check_verdict(&site, &service, deploy, began);
             }
         }
-        if !state.current_version.is_empty() {
-            service.version.replace(state.current_version);
-        }
+        service.note_recorded(state.current_version);
         service.release.take();
     }
     service.release.take();

@@ -222,7 +222,7 @@ pub fn begin_release(service: &Service) {
 
 pub async fn await_release(site: &Site, service: &Service) {
     if let Some(state) = operator::await_end(site, service.name).await {
-        service.version.replace(state.current_version);
+        service.note_recorded(state.current_version);
     }
     service.release.take();
 }

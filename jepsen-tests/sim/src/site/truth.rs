@@ -65,6 +65,8 @@ pub struct Service {
     pub migrations: RefCell<BTreeMap<String, bool>>,
     /// When a copy has last ended without a stop signal.
     pub crashed_at: Cell<Option<Instant>>,
+    /// A version that has run, but now exits as soon as it starts.
+    pub failing_version: RefCell<Option<String>>,
     /// The condition in which its copies start.
     pub condition: Cell<Condition>,
 }
@@ -328,6 +330,15 @@ impl Site {
         copy.exited.cancel();
         self.ports.close(&copy.address);
         self.copies.borrow_mut().retain(|other| !Rc::ptr_eq(other, copy));
+    }
+}
+
+impl Service {
+    /// Notes the version that the registry has recorded. It has none until the first deploy.
+    pub fn note_recorded(&self, version: String) {
+        if !version.is_empty() {
+            self.version.replace(version);
+        }
     }
 }
 

@@ -333,10 +333,10 @@ impl Tracker {
         verdict
     }
 
-    /// Returns the addresses of the balancers that have not applied the drain of `goal`, including the stopped ones. They may
-    /// send further requests to the instance.
+    /// Returns the addresses of the balancers that may not know the instance's state in `goal`, including the stopped ones.
+    /// They may send further requests to a drained instance, or to the predecessor of a ready one.
     pub fn unaware_of(&self, goal: &Goal, catalog: &Catalog) -> Vec<String> {
-        if goal.kind != BarrierKind::Drained {
+        if goal.kind == BarrierKind::Settings {
             return Vec::new();
         }
         let is_unaware = |id: &str, participant: &Participant| match self.entries.get(id) {

@@ -40,8 +40,8 @@ pub(crate) struct CopyRegistration<'a, 's> {
     session: &'a Session<'s>,
     launch: Rc<Launch>,
     slot: Rc<Slot>,
-    /// Whether the last copy of its slot had the same port.
-    has_former_port: bool,
+    /// The port of the last copy of its slot.
+    former_port: Option<u16>,
     /// The status and the weight that it has last taken over from an operator's order.
     inherited: (Status, u32),
     relation: Relation,
@@ -71,7 +71,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         slot: Rc<Slot>,
     ) -> CopyRegistration<'a, 's> {
         let inherited = (instance.status, instance.weight);
-        let has_former_port = slot.had_port(instance.port);
+        let former_port = slot.last_port();
         CopyRegistration {
             instance,
             record: Record::default(),
@@ -79,7 +79,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             session,
             launch,
             slot,
-            has_former_port,
+            former_port,
             inherited,
             relation: Relation::None,
             is_hung: false,
@@ -158,7 +158,8 @@ impl<'a, 's> CopyRegistration<'a, 's> {
     /// Like [`CopyRegistration::register`], but the successor of a registered copy also outlasts access errors, as that copy
     /// would have. It has the same port, so it may already be serving under the old record.
     pub async fn register_as_successor(&mut self) -> Result<(), CliError> {
-        if self.has_former_port && self.slot.was_registered() && matches!(self.relation, Relation::None) {
+        let has_former_port = self.former_port == Some(self.instance.port);
+        if has_former_port && self.slot.was_registered() && matches!(self.relation, Relation::None) {
             self.relation = Relation::Predecessor;
         }
         loop {
@@ -289,6 +290,10 @@ impl<'a, 's> CopyRegistration<'a, 's> {
         };
         caveats(&report).for_each(|caveat| self.log(&caveat));
         self.log(&format!("ready: {report}"));
+        // The last copy may have ended without a drain, and a balancer that does not know this one still uses its port.
+        if let Some(port) = self.former_port.filter(|port| *port != self.instance.port) {
+            self.slot.set_relay(port, &report.unaware);
+        }
         if let Some(addresses) =
             crate::settings::routes::addresses(self.session, &self.instance.service).await
         {

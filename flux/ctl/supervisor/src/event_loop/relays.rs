@@ -1,5 +1,5 @@
-//! Keeps the old ports of each slot open while it has a copy to which they can lead. A balancer that has missed a drain then
-//! reaches the current release. While the slot has none, its connections are refused, so that its requests wait.
+//! Keeps the old ports of each slot open while it has a copy to which they can lead. A balancer that has missed a replacement
+//! then reaches the current release. While the slot has none, its connections are refused, so that its requests wait.
 
 use std::collections::BTreeMap;
 
@@ -29,7 +29,7 @@ impl Supervisor<'_, '_> {
             // Another process may have the port for a while, so the next pass of the loop tries again.
             if let Ok(listener) = self.context.machine.relay(port, receiver) {
                 self.context.session.log(&format!(
-                    "relaying port {port} to the current copy for {clients}, where a balancer has missed its drain"
+                    "relaying port {port} to the current copy for {clients}, where a balancer has missed a replacement"
                 ));
                 self.relays.insert(port, Relay { route, _listener: listener });
             }

@@ -81,8 +81,9 @@ impl Slot {
         saved.port.filter(|_| saved.version == version)
     }
 
-    pub fn had_port(&self, port: u16) -> bool {
-        self.saved.borrow().port == Some(port)
+    /// Returns the last port, whatever its version.
+    pub fn last_port(&self) -> Option<u16> {
+        self.saved.borrow().port.filter(|port| *port != 0)
     }
 
     /// Notes a healthy copy of the wanted release.
@@ -92,10 +93,13 @@ impl Slot {
         saved.port = Some(port);
     }
 
-    /// Makes `port` lead to the slot's current copy for `balancers`, from when its own copy has ended.
-    pub fn add_relay(&self, port: u16, balancers: &[IpAddr]) {
+    /// Makes `port` lead to the slot's current copy for only these `balancers`, from when its own copy has ended.
+    pub fn set_relay(&self, port: u16, balancers: &[IpAddr]) {
         let relays = &mut self.saved.borrow_mut().relays;
         relays.retain(|other| other.port != port);
+        if balancers.is_empty() || failpoints::is(Bug::PortNotRelayed) {
+            return;
+        }
         if relays.len() >= RELAYS_MAX {
             // A balancer that has long been absent knows one of the first ports, and any other one of the last.
             relays.remove(RELAYS_MAX / 2);

@@ -167,8 +167,11 @@ impl CopyRegistration<'_, '_> {
         }
         result.iter().flat_map(caveats).for_each(|caveat| self.log(&caveat));
         let id = &self.instance.id;
-        if let Ok(report) = &result {
-            self.relay_port_for(report);
+        // The next copy takes a fixed port itself.
+        if let Ok(report) = &result
+            && self.launch.flags.port() == Some(Port::Auto)
+        {
+            self.slot.set_relay(self.instance.port, &report.unaware);
         }
         let mut attempt = Attempt::Over(None);
         match result {
@@ -208,14 +211,6 @@ impl CopyRegistration<'_, '_> {
         }
         sleep(drain.saturating_sub(flux_client::DRAIN_MIN)).await;
         attempt
-    }
-
-    /// Records a relay for the balancers that have not seen the drain. The next copy takes a fixed port itself.
-    fn relay_port_for(&self, report: &BarrierReport) {
-        let is_automatic = self.launch.flags.port() == Some(Port::Auto);
-        if is_automatic && !report.unaware.is_empty() && !failpoints::is(Bug::PortNotRelayed) {
-            self.slot.add_relay(self.instance.port, &report.unaware);
-        }
     }
 
     /// Logs why the registry has not confirmed the drain, and returns the result.
