@@ -56,6 +56,8 @@ def install_redis(host: Host) -> None:
     """Follows the guide, with this system's Redis."""
     pack(host.root / "root/redis.tar", ["/usr/bin/redis-server"])
     host.run("tar -xf redis.tar -C / --skip-old-files --keep-directory-symlink")
+    # The machine keeps its own cache of the loader, which lacks this system's further library directories.
+    host.run("ldconfig $(tar -tf redis.tar | grep '/lib[^/]*[.]so' | xargs dirname | sort -u | sed 's,^,/,')")
     host.run(re.search(r"(?m)^registryctl install redis .*", GUIDE.with_name("call.md").read_text())[0])
 
 
