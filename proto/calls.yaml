@@ -425,6 +425,14 @@ Placements.ListUnservedRoutes:
   rest:
     GET /v1/unserved-routes: { id: listUnservedRoutes, summary: List the routes without an instance, errors: [409] }
 
+Availability.ListServiceStates:
+  label: list_service_states
+  grant: visible
+  limit: none
+  sdk: { label: routes, retry: read }
+  rest:
+    GET /v1/service-states: { id: listServiceStates, summary: List the state of each service, errors: [409] }
+
 Availability.ListLosses:
   label: list_losses
   grant: visible

@@ -15,7 +15,7 @@
 /** @typedef {View | string | false | null | undefined | Children} Child */
 /** @typedef {Child[]} Children */
 
-const SVG_TAGS = new Set(["svg", "path"]);
+const SVG_TAGS = new Set(["svg", "g", "path"]);
 
 /** @type {WeakMap<Node, View>} */
 const rendered = new WeakMap();

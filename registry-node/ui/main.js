@@ -4,7 +4,7 @@
 /** @import { Page } from "./views/parts.js" */
 import { closeDialog, dialog, showDialog } from "./actions/dialog.js";
 import { notices } from "./actions/notices.js";
-import { readsOnlyKeys } from "./data/grants.js";
+import { managesCertificates, readsServices } from "./data/grants.js";
 import { session, startSession } from "./data/session.js";
 import { h, printable, render } from "./dom.js";
 import { redraw, startDrawing } from "./redraw.js";
@@ -33,13 +33,13 @@ function pageFor({ section, name, query }) {
   if (phase === "signed-out" || (section === "sign-in" && identity.authenticationEnabled)) return signInPage();
   // These need no catalog, so they also work on a node that cannot serve the watch.
   if (phase === "active" && section === "keys") return name ? keyPage(name) : keysPage();
-  if (phase === "active" && readsOnlyKeys(identity)) return keysPage();
+  if (phase === "active" && section === "certificates" && !name) return certificatesPage();
+  if (phase === "active" && !readsServices(identity)) return managesCertificates(identity) ? certificatesPage() : keysPage();
   if (phase === "active" && section === "cluster" && !name) return clusterPage();
   if (phase === "active" && section === "deploys") {
     if (name) return deployPage(name, query.get("id"));
     return query.get("view") === "barriers" ? barriersPage() : deploysPage();
   }
-  if (phase === "active" && section === "certificates" && !name) return certificatesPage();
   const { catalog, error = session.error } = watch;
   if (!catalog) {
     if (!error) return messagePage("Loading", "Reading the catalog…");

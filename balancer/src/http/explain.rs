@@ -56,7 +56,7 @@ pub struct Explanation {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String")]
     picked: Option<String>,
-    /// All endpoints, sorted by id. Empty if the request needs none.
+    /// All endpoints, sorted by id, with those of the request's service first. Empty if the request needs none.
     endpoints: Vec<Candidate>,
 }
 
@@ -341,8 +341,11 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
         (picked, outcome, why) = (None, Outcome::Paused, format!("{service} is {}", pause.mode));
     }
     let evaluator = Evaluator::new(table, target, load_balancing, &tried, picked, &why);
-    let mut endpoints: Vec<Candidate> = table.entries().map(|entry| evaluator.candidate(entry)).collect();
-    endpoints.sort_by(|a, b| a.id.cmp(&b.id));
+    let is_foreign = |entry: &Entry| !evaluator.known.contains_key(&entry.endpoint.key);
+    let mut endpoints =
+        Vec::from_iter(table.entries().map(|entry| (is_foreign(entry), evaluator.candidate(entry))));
+    endpoints.sort_by(|a, b| (a.0, &a.1.id).cmp(&(b.0, &b.1.id)));
+    let endpoints = endpoints.into_iter().map(|(_, candidate)| candidate).collect();
     let picked = picked.map(|entry| entry.endpoint.id.to_string());
     Explanation { outcome, why: why.clone(), picked, endpoints, ..Explanation::of(table) }
 }

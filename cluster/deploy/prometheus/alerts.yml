@@ -163,7 +163,7 @@ groups:
           runbook: docs/reference/alerts.md#failed-reload
 
       - alert: ServiceHasNoHealthyInstance
-        expr: min by (service) (balancer_healthy_endpoints{job="balancer"}) == 0
+        expr: min by (service) (balancer_healthy_endpoints{job="balancer"}) == 0 unless on (service) registry_service_alerts_off == 1
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -172,7 +172,7 @@ groups:
 
       # The second part leaves a service to the alert above.
       - alert: RouteHasNoInstance
-        expr: max by (service) (registry_service_unserved_routes{job="registry"}) > 0 unless on (service) balancer_healthy_endpoints{job="balancer"} == 0
+        expr: max by (service) (registry_service_unserved_routes{job="registry"}) > 0 unless on (service) balancer_healthy_endpoints{job="balancer"} == 0 unless on (service) registry_service_alerts_off == 1
         for: 1m
         labels: { severity: critical }
         annotations:
@@ -197,19 +197,23 @@ groups:
 
       # The range bridges a change of leader, and the moments in which a crashing program is ready.
       - alert: ServiceLacksCopies
-        expr: max by (service, host) (max_over_time(registry_placement_failing{job="registry"}[1m])) == 1 unless on (host) label_replace(registry_host_may_be_absent == 1, "host", "$1", "address", "(.*)")
+        expr: max by (service, host) (max_over_time(registry_placement_failing{job="registry"}[1m])) == 1 unless on (host) label_replace(registry_host_may_be_absent == 1, "host", "$1", "address", "(.*)") unless on (service) registry_service_alerts_off == 1
         for: 2m
         labels: { severity: warning }
         annotations:
           summary: Host {{ $labels.host }} lacks ready copies of {{ $labels.service }}.
           runbook: docs/reference/alerts.md#missing-copies
 
+      # A service without an instance has its own alerts.
       - alert: ServiceFailing
-        expr: max by (service) (registry_service_failing{job="registry"}) == 1
+        expr: >-
+          max by (service) (registry_service_failing{job="registry"}) == 1
+          unless on (service) registry_service_unserved_routes > 0
+          unless on (service) registry_service_alerts_off == 1
         for: 2m
         labels: { severity: critical }
         annotations:
-          summary: At least 5 % of the requests to {{ $labels.service }} fail.
+          summary: The service {{ $labels.service }} is failing, and `registryctl doctor` names the cause.
           runbook: docs/reference/alerts.md#failing-service
 
       - alert: RegistryCertificateExpiring

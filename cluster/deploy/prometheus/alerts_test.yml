@@ -304,12 +304,14 @@ tests:
               summary: No host holds the floating address 192.0.2.2.
               runbook: docs/reference/alerts.md#floating-address-without-a-holder
 
-  - name: a service keeps failing across a change of leader, and another fails for a minute
+  - name: a service keeps failing across a change of leader, another fails for a minute, and a third has its alerts off
     interval: 1m
     input_series:
       - { series: 'registry_service_failing{job="registry", instance="n1", service="web"}', values: '0 1 1 stale' }
       - { series: 'registry_service_failing{job="registry", instance="n2", service="web"}', values: '_x3 1x3' }
       - { series: 'registry_service_failing{job="registry", instance="n2", service="pay"}', values: '_x3 1 0x2' }
+      - { series: 'registry_service_failing{job="registry", instance="n2", service="staging"}', values: '1x6' }
+      - { series: 'registry_service_alerts_off{job="registry", instance="n2", service="staging"}', values: '1x6' }
     alert_rule_test:
       - { alertname: ServiceFailing, eval_time: 2m, exp_alerts: [] }
       - alertname: ServiceFailing
@@ -317,7 +319,7 @@ tests:
         exp_alerts:
           - exp_labels: { service: web, severity: critical }
             exp_annotations:
-              summary: At least 5 % of the requests to web fail.
+              summary: The service web is failing, and `registryctl doctor` names the cause.
               runbook: docs/reference/alerts.md#failing-service
 
   - name: certificates expire 14 days and 10 minutes after the start

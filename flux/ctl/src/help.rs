@@ -136,6 +136,7 @@ const FLAG_GROUPS: [(&str, &[&str]); 9] = [
             "stop-first",
             "standby",
             "ignore-lost-balancers",
+            "allow-status-change",
             "state-dir",
         ],
     ),

@@ -14,7 +14,7 @@ use std::time::Duration;
 use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use flux_client::internal;
-use flux_commands::mix_up;
+use flux_commands::names;
 use flux_host::remote;
 use flux_session::contexts::{self, Choice, Target};
 use flux_session::flags::global::{Format, GlobalFlags};
@@ -343,7 +343,7 @@ async fn complete(session: &mut Session<'_>, args: &Args) -> Result<(), CliError
         stop.run_until_cancelled(Box::pin(contexts::refresh(session))).await;
         return Ok(());
     };
-    let explained = stop.run_until_cancelled(Box::pin(mix_up::explain(session, &error))).await;
+    let explained = stop.run_until_cancelled(Box::pin(names::explain(session, &error))).await;
     Err(explained.flatten().unwrap_or(error))
 }
 

@@ -37,6 +37,7 @@ pub fn start(seed: u64, cluster: &Cluster, trace: &Trace, stop: &Arc<AtomicBool>
                 min_drain_ms: Some(MIN_DRAIN_MS),
                 internal: Some(version == "v1"),
                 max_requests: Some(INSTANCES),
+                alerts_off: Some(version == "v2"),
                 ..Default::default()
             }));
         }

@@ -10,7 +10,7 @@
 //! unit        runs a supervisor as systemd does, on a `machine`
 //! proxy       runs a balancer, and sends it requests
 //! links       carries the SDK's connections to the nodes
-//! truth       what really runs, which `rules` judges
+//! truth       what really runs, which `rules` and `states` judge
 //! ```
 
 mod absences;
@@ -26,6 +26,7 @@ mod rules;
 mod runner;
 mod sandbox;
 mod scenes;
+mod states;
 mod truth;
 mod unit;
 

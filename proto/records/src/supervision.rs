@@ -23,6 +23,8 @@ pub const JOB_TIME_MAX: Duration = Duration::from_mins(10);
 pub const SAVE_TIME_MAX: Duration = Duration::from_secs(90);
 /// The limit of [`SupervisorState::health`]. A supervisor has up to 32 slots, each with up to four copies that are checked.
 const HEALTH_ENTRIES_MAX: usize = 128;
+/// The limit of [`SupervisorState::uses`].
+const USES_MAX: usize = 32;
 /// The limits of [`SupervisorState::output`].
 const OUTPUT_LINES_MAX: usize = 20;
 const OUTPUT_BYTES_MAX: usize = 8 << 10;
@@ -191,7 +193,8 @@ pub struct SupervisorState {
     pub is_between_copies: bool,
     /// What the result of the running deploy must say about this host.
     pub notes: Vec<String>,
-    /// The last lines of the copy or task that has failed in the running deploy. The registry never stores them on disk.
+    /// The last lines of the copy or task that has failed in the running deploy, or that makes the supervisor exit. The
+    /// registry never stores them on disk.
     pub output: String,
     /// Whether it is of 0.1.6, and so neither announces a successor nor relays a port. No deploy starts while it reports.
     #[serde(rename = "can_keep")]
@@ -213,6 +216,12 @@ pub struct SupervisorState {
     pub hang_ms: u32,
     /// How many hung copies it has replaced in the last [`HANGS_PERIOD`].
     pub hung_copies: u32,
+    /// How the last copy that `restarts` counts has ended, such as `exited with 3`.
+    pub last_crash: String,
+    /// The number of its copies whose process a signal has stopped.
+    pub frozen_copies: u32,
+    /// The services that its program calls.
+    pub uses: Vec<String>,
 }
 
 /// The result of a supervisor's health checks of one running copy.
@@ -247,8 +256,10 @@ impl SupervisorState {
         self.copies = merged;
         self.notes.truncate(ENTRIES_MAX);
         self.health.truncate(HEALTH_ENTRIES_MAX);
+        self.uses.truncate(USES_MAX);
         let of_checks = self.health.iter_mut().flat_map(|copy| copy.failure.iter_mut().chain([&mut copy.id]));
         let details = self.copies.iter_mut().map(|copy| &mut copy.detail).chain(of_checks);
+        let details = details.chain(&mut self.uses).chain([&mut self.last_crash]);
         for text in details.chain(&mut self.notes).chain(self.task.iter_mut().map(|task| &mut task.detail)) {
             text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
         }

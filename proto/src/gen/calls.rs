@@ -209,6 +209,17 @@ pub static AVAILABILITY_LIST_LOSSES: Call = Call {
     compresses: false,
 };
 
+/// `Availability.ListServiceStates`.
+pub static AVAILABILITY_LIST_SERVICE_STATES: Call = Call {
+    grpc: Some("/registry.v1.Availability/ListServiceStates"),
+    rest: &[Route { method: "GET", path: "/v1/service-states" }],
+    label: Some("list_service_states"),
+    is_legacy: false,
+    grant: Grant::Visible,
+    limit: Limit::None,
+    compresses: false,
+};
+
 /// `Backups.ReportBackup`.
 pub static BACKUPS_REPORT_BACKUP: Call = Call {
     grpc: Some("/registry.v1.Backups/ReportBackup"),
@@ -1165,6 +1176,7 @@ pub static ALL: &[&Call] = &[
     &AUTH_WHO_AM_I,
     &AVAILABILITY_LIST_ABSENT_BALANCERS,
     &AVAILABILITY_LIST_LOSSES,
+    &AVAILABILITY_LIST_SERVICE_STATES,
     &BACKUPS_REPORT_BACKUP,
     &CATALOG_INSTANCE_HISTORY,
     &CATALOG_LIST_INSTANCES,

@@ -2350,6 +2350,232 @@ pub struct WhoAmIResponse {
     pub expires_at_ms: u64,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListServiceStatesRequest {
+    /// Empty means all readable services.
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// The `next` of the previous response.
+    #[prost(string, tag = "2")]
+    pub after: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListServiceStatesResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// By name. It lists the services that have an instance, a host, a route, a pause or settings, or that have just crashed.
+    #[prost(message, repeated, tag = "2")]
+    pub services: ::prost::alloc::vec::Vec<ServiceState>,
+    /// Empty on the last page.
+    #[prost(string, tag = "3")]
+    pub next: ::prost::alloc::string::String,
+}
+/// Whether a service is well, and if it is not, why.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ServiceState {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// That of the first problem, if there is one.
+    #[prost(enumeration = "service_state::State", tag = "2")]
+    pub state: i32,
+    /// At most 100. The worst come first, and among those a cause precedes its effects.
+    #[prost(message, repeated, tag = "3")]
+    pub problems: ::prost::alloc::vec::Vec<ServiceProblem>,
+    /// As in `SettingsEntry`.
+    #[prost(bool, tag = "4")]
+    pub alerts_off: bool,
+}
+/// Nested message and enum types in `ServiceState`.
+pub mod service_state {
+    /// A later state takes precedence.
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        /// Nothing runs, and nothing needs the service.
+        Idle = 1,
+        Ok = 2,
+        /// It serves, but something should be looked at.
+        Warning = 3,
+        /// A new leader cannot know yet.
+        Unknown = 4,
+        /// An operator has paused it.
+        Paused = 5,
+        /// An operator has stopped it.
+        Stopped = 6,
+        /// It serves, but lacks copies or cannot be deployed.
+        Degraded = 7,
+        /// Its requests fail, or none of its copies works.
+        Failing = 8,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Idle => "IDLE",
+                Self::Ok => "OK",
+                Self::Warning => "WARNING",
+                Self::Unknown => "UNKNOWN",
+                Self::Paused => "PAUSED",
+                Self::Stopped => "STOPPED",
+                Self::Degraded => "DEGRADED",
+                Self::Failing => "FAILING",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "IDLE" => Some(Self::Idle),
+                "OK" => Some(Self::Ok),
+                "WARNING" => Some(Self::Warning),
+                "UNKNOWN" => Some(Self::Unknown),
+                "PAUSED" => Some(Self::Paused),
+                "STOPPED" => Some(Self::Stopped),
+                "DEGRADED" => Some(Self::Degraded),
+                "FAILING" => Some(Self::Failing),
+                _ => None,
+            }
+        }
+    }
+}
+/// One reason why a service or a route is not well.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ServiceProblem {
+    #[prost(enumeration = "service_problem::Cause", tag = "1")]
+    pub cause: i32,
+    /// The state that this problem alone gives the service.
+    #[prost(enumeration = "service_state::State", tag = "2")]
+    pub state: i32,
+    /// For example `no ready copy on 10.0.0.2: exited with 3`.
+    #[prost(string, tag = "3")]
+    pub message: ::prost::alloc::string::String,
+    /// What to do about it.
+    #[prost(string, tag = "4")]
+    pub remedy: ::prost::alloc::string::String,
+    /// The addresses of the hosts that it concerns. At most 50.
+    #[prost(string, repeated, tag = "5")]
+    pub hosts: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The ids of the instances that it concerns. At most 50.
+    #[prost(string, repeated, tag = "6")]
+    pub instances: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The last 20 lines of a program whose supervisor has exited. Only a list of one service has them, for a holder of `logs`.
+    #[prost(string, tag = "7")]
+    pub output: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `ServiceProblem`.
+pub mod service_problem {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Cause {
+        Unspecified = 0,
+        /// An operator has paused or stopped the service.
+        Pause = 1,
+        /// No balancer is connected.
+        NoBalancer = 2,
+        /// A service in `--uses` is not serving.
+        Dependency = 3,
+        /// A copy has exited, or could not start.
+        Crash = 4,
+        /// A signal has stopped the process of a copy.
+        Hang = 5,
+        /// An instance fails its health check.
+        FailedCheck = 6,
+        /// A host lacks copies for another reason, such as a silent supervisor.
+        MissingCopy = 7,
+        /// A balancer does not serve a route.
+        RejectedRoute = 8,
+        /// A balancer cannot open the TCP port.
+        ClosedPort = 9,
+        /// A route, an internal name or a TCP port has no instance.
+        NoInstance = 10,
+        /// The balancers serve instances whose leases have expired.
+        Expired = 11,
+        /// A balancer keeps refusing requests at their limit.
+        Overload = 12,
+        FailedRequests = 13,
+        /// A deploy waits for a person, or a command keeps the next one from starting.
+        Deploy = 14,
+        /// The hosts have different flags or variables.
+        DifferentSetup = 15,
+        /// The leader has just been elected.
+        NewLeader = 16,
+    }
+    impl Cause {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "CAUSE_UNSPECIFIED",
+                Self::Pause => "PAUSE",
+                Self::NoBalancer => "NO_BALANCER",
+                Self::Dependency => "DEPENDENCY",
+                Self::Crash => "CRASH",
+                Self::Hang => "HANG",
+                Self::FailedCheck => "FAILED_CHECK",
+                Self::MissingCopy => "MISSING_COPY",
+                Self::RejectedRoute => "REJECTED_ROUTE",
+                Self::ClosedPort => "CLOSED_PORT",
+                Self::NoInstance => "NO_INSTANCE",
+                Self::Expired => "EXPIRED",
+                Self::Overload => "OVERLOAD",
+                Self::FailedRequests => "FAILED_REQUESTS",
+                Self::Deploy => "DEPLOY",
+                Self::DifferentSetup => "DIFFERENT_SETUP",
+                Self::NewLeader => "NEW_LEADER",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "CAUSE_UNSPECIFIED" => Some(Self::Unspecified),
+                "PAUSE" => Some(Self::Pause),
+                "NO_BALANCER" => Some(Self::NoBalancer),
+                "DEPENDENCY" => Some(Self::Dependency),
+                "CRASH" => Some(Self::Crash),
+                "HANG" => Some(Self::Hang),
+                "FAILED_CHECK" => Some(Self::FailedCheck),
+                "MISSING_COPY" => Some(Self::MissingCopy),
+                "REJECTED_ROUTE" => Some(Self::RejectedRoute),
+                "CLOSED_PORT" => Some(Self::ClosedPort),
+                "NO_INSTANCE" => Some(Self::NoInstance),
+                "EXPIRED" => Some(Self::Expired),
+                "OVERLOAD" => Some(Self::Overload),
+                "FAILED_REQUESTS" => Some(Self::FailedRequests),
+                "DEPLOY" => Some(Self::Deploy),
+                "DIFFERENT_SETUP" => Some(Self::DifferentSetup),
+                "NEW_LEADER" => Some(Self::NewLeader),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListLossesRequest {
     /// Empty means all readable services.
     #[prost(string, tag = "1")]
@@ -3003,9 +3229,11 @@ pub struct WaitSettingsRequest {
     pub settings_revision: u64,
     #[prost(uint32, optional, tag = "2")]
     pub deadline_ms: ::core::option::Option<u32>,
-    /// The actor to show in the list of barriers.
+    /// The actor and the reason to show in the list of barriers.
     #[prost(string, tag = "3")]
     pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub why: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BarrierResponse {
@@ -5472,6 +5700,9 @@ pub struct SettingsEntry {
     /// If it is not empty, only instances with this tag get those connections.
     #[prost(string, tag = "14")]
     pub tcp_tag: ::prost::alloc::string::String,
+    /// Whether the heartbeat and the alerts ignore the problems of the service.
+    #[prost(bool, tag = "15")]
+    pub alerts_off: bool,
 }
 /// What a balancer needs to know about a running deploy. It changes together with the shares.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -5564,6 +5795,9 @@ pub struct UpdateSettingsRequest {
     /// An empty tag selects all instances.
     #[prost(string, optional, tag = "16")]
     pub tcp_tag: ::core::option::Option<::prost::alloc::string::String>,
+    /// As in `SettingsEntry`.
+    #[prost(bool, optional, tag = "17")]
+    pub alerts_off: ::core::option::Option<bool>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SettingsResponse {
@@ -5913,7 +6147,7 @@ pub struct StartDeployRequest {
     /// 0 selects the old version's default, which its instances have in the metadata `flux-standby`.
     #[prost(uint32, tag = "17")]
     pub standby_ms: u32,
-    /// Hold the requests, and stop the old version before the new one starts.
+    /// Hold the requests, and stop the old version before `--before-deploy` runs and the new version starts.
     #[prost(bool, tag = "18")]
     pub stop_first: bool,
     /// Queue behind a running deploy. It is the time that the client has waited so far, which orders the queue. While the
@@ -6100,6 +6334,9 @@ pub struct Deploy {
     pub output: ::prost::alloc::string::String,
     #[prost(string, tag = "35")]
     pub output_host: ::prost::alloc::string::String,
+    /// The name of the token that started it. Empty without authentication.
+    #[prost(string, tag = "36")]
+    pub identity: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `Deploy`.
 pub mod deploy {
@@ -6286,7 +6523,8 @@ pub struct FollowRequest {
     /// What the result of the deploy must say about this host. The first 8 are kept, with 256 bytes each.
     #[prost(string, repeated, tag = "15")]
     pub notes: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// The output of the copy or task that has failed in the deploy. The last 20 lines are kept, up to 8 KiB.
+    /// The output of the copy or task that has failed in the deploy, or that has made it give up. The last 20 lines are kept,
+    /// up to 8 KiB.
     #[prost(string, tag = "16")]
     pub output: ::prost::alloc::string::String,
     /// Only a supervisor of 0.1.6 sets it. No deploy starts while such a supervisor reports.
@@ -6315,6 +6553,15 @@ pub struct FollowRequest {
     /// How many hung copies it has replaced in the last 24 hours.
     #[prost(uint32, tag = "25")]
     pub hung_copies: u32,
+    /// How the last copy that `restarts` counts has ended, such as "exited with 3". The first 256 bytes are kept.
+    #[prost(string, tag = "26")]
+    pub last_crash: ::prost::alloc::string::String,
+    /// The number of its copies whose process a signal has stopped.
+    #[prost(uint32, tag = "27")]
+    pub frozen_copies: u32,
+    /// The services that its program calls. The first 32 are kept.
+    #[prost(string, repeated, tag = "28")]
+    pub uses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// The result of a supervisor's health checks of one running copy.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -6890,6 +7137,12 @@ pub struct RouteEntry {
     /// For a stored route, every balancer. For another, those that have it.
     #[prost(message, repeated, tag = "7")]
     pub balancers: ::prost::alloc::vec::Vec<RouteState>,
+    /// Whether the route's requests are served.
+    #[prost(enumeration = "service_state::State", tag = "8")]
+    pub state: i32,
+    /// Why they are not. Absent if the state is OK.
+    #[prost(message, optional, tag = "9")]
+    pub problem: ::core::option::Option<ServiceProblem>,
 }
 /// The state of a route at one balancer.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -7008,7 +7261,8 @@ pub struct ServiceTraffic {
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct VersionTraffic {
-    /// Empty for the instances without a version.
+    /// Empty for the instances without a version. The requests that found no instance count as failed attempts of the version
+    /// `no instance`.
     #[prost(string, tag = "1")]
     pub version: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "2")]

@@ -6769,6 +6769,9 @@ impl serde::Serialize for Deploy {
         if !self.output_host.is_empty() {
             len += 1;
         }
+        if !self.identity.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.Deploy", len)?;
         if self.id != 0 {
             #[allow(clippy::needless_borrow)]
@@ -6883,6 +6886,9 @@ impl serde::Serialize for Deploy {
         if !self.output_host.is_empty() {
             struct_ser.serialize_field("outputHost", &self.output_host)?;
         }
+        if !self.identity.is_empty() {
+            struct_ser.serialize_field("identity", &self.identity)?;
+        }
         struct_ser.end()
     }
 }
@@ -6943,6 +6949,7 @@ impl<'de> serde::Deserialize<'de> for Deploy {
             "output",
             "output_host",
             "outputHost",
+            "identity",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -6982,6 +6989,7 @@ impl<'de> serde::Deserialize<'de> for Deploy {
             Workers,
             Output,
             OutputHost,
+            Identity,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -7039,6 +7047,7 @@ impl<'de> serde::Deserialize<'de> for Deploy {
                             "workers" => Ok(GeneratedField::Workers),
                             "output" => Ok(GeneratedField::Output),
                             "outputHost" | "output_host" => Ok(GeneratedField::OutputHost),
+                            "identity" => Ok(GeneratedField::Identity),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -7093,6 +7102,7 @@ impl<'de> serde::Deserialize<'de> for Deploy {
                 let mut workers__ = None;
                 let mut output__ = None;
                 let mut output_host__ = None;
+                let mut identity__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Id => {
@@ -7326,6 +7336,12 @@ impl<'de> serde::Deserialize<'de> for Deploy {
                             }
                             output_host__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Identity => {
+                            if identity__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("identity"));
+                            }
+                            identity__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -7367,6 +7383,7 @@ impl<'de> serde::Deserialize<'de> for Deploy {
                     workers: workers__.unwrap_or_default(),
                     output: output__.unwrap_or_default(),
                     output_host: output_host__.unwrap_or_default(),
+                    identity: identity__.unwrap_or_default(),
                 })
             }
         }
@@ -9708,6 +9725,15 @@ impl serde::Serialize for FollowRequest {
         if self.hung_copies != 0 {
             len += 1;
         }
+        if !self.last_crash.is_empty() {
+            len += 1;
+        }
+        if self.frozen_copies != 0 {
+            len += 1;
+        }
+        if !self.uses.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.FollowRequest", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -9792,6 +9818,15 @@ impl serde::Serialize for FollowRequest {
         if self.hung_copies != 0 {
             struct_ser.serialize_field("hungCopies", &self.hung_copies)?;
         }
+        if !self.last_crash.is_empty() {
+            struct_ser.serialize_field("lastCrash", &self.last_crash)?;
+        }
+        if self.frozen_copies != 0 {
+            struct_ser.serialize_field("frozenCopies", &self.frozen_copies)?;
+        }
+        if !self.uses.is_empty() {
+            struct_ser.serialize_field("uses", &self.uses)?;
+        }
         struct_ser.end()
     }
 }
@@ -9837,6 +9872,11 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
             "hangMs",
             "hung_copies",
             "hungCopies",
+            "last_crash",
+            "lastCrash",
+            "frozen_copies",
+            "frozenCopies",
+            "uses",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -9866,6 +9906,9 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
             Health,
             HangMs,
             HungCopies,
+            LastCrash,
+            FrozenCopies,
+            Uses,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -9913,6 +9956,9 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                             "health" => Ok(GeneratedField::Health),
                             "hangMs" | "hang_ms" => Ok(GeneratedField::HangMs),
                             "hungCopies" | "hung_copies" => Ok(GeneratedField::HungCopies),
+                            "lastCrash" | "last_crash" => Ok(GeneratedField::LastCrash),
+                            "frozenCopies" | "frozen_copies" => Ok(GeneratedField::FrozenCopies),
+                            "uses" => Ok(GeneratedField::Uses),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -9957,6 +10003,9 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                 let mut health__ = None;
                 let mut hang_ms__ = None;
                 let mut hung_copies__ = None;
+                let mut last_crash__ = None;
+                let mut frozen_copies__ = None;
+                let mut uses__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -10123,6 +10172,26 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::LastCrash => {
+                            if last_crash__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("lastCrash"));
+                            }
+                            last_crash__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::FrozenCopies => {
+                            if frozen_copies__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("frozenCopies"));
+                            }
+                            frozen_copies__ = 
+                                Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
+                            ;
+                        }
+                        GeneratedField::Uses => {
+                            if uses__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("uses"));
+                            }
+                            uses__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -10154,6 +10223,9 @@ impl<'de> serde::Deserialize<'de> for FollowRequest {
                     health: health__.unwrap_or_default(),
                     hang_ms: hang_ms__.unwrap_or_default(),
                     hung_copies: hung_copies__.unwrap_or_default(),
+                    last_crash: last_crash__.unwrap_or_default(),
+                    frozen_copies: frozen_copies__.unwrap_or_default(),
+                    uses: uses__.unwrap_or_default(),
                 })
             }
         }
@@ -21403,6 +21475,247 @@ impl<'de> serde::Deserialize<'de> for ListRoutesResponse {
             }
         }
         deserializer.deserialize_struct("registry.v1.ListRoutesResponse", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ListServiceStatesRequest {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.service.is_empty() {
+            len += 1;
+        }
+        if !self.after.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.ListServiceStatesRequest", len)?;
+        if !self.service.is_empty() {
+            struct_ser.serialize_field("service", &self.service)?;
+        }
+        if !self.after.is_empty() {
+            struct_ser.serialize_field("after", &self.after)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ListServiceStatesRequest {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "service",
+            "after",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Service,
+            After,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "service" => Ok(GeneratedField::Service),
+                            "after" => Ok(GeneratedField::After),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ListServiceStatesRequest;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.ListServiceStatesRequest")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ListServiceStatesRequest, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut service__ = None;
+                let mut after__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Service => {
+                            if service__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("service"));
+                            }
+                            service__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::After => {
+                            if after__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("after"));
+                            }
+                            after__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(ListServiceStatesRequest {
+                    service: service__.unwrap_or_default(),
+                    after: after__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.ListServiceStatesRequest", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ListServiceStatesResponse {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.header.is_some() {
+            len += 1;
+        }
+        if !self.services.is_empty() {
+            len += 1;
+        }
+        if !self.next.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.ListServiceStatesResponse", len)?;
+        if let Some(v) = self.header.as_ref() {
+            struct_ser.serialize_field("header", v)?;
+        }
+        if !self.services.is_empty() {
+            struct_ser.serialize_field("services", &self.services)?;
+        }
+        if !self.next.is_empty() {
+            struct_ser.serialize_field("next", &self.next)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ListServiceStatesResponse {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "header",
+            "services",
+            "next",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Header,
+            Services,
+            Next,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "header" => Ok(GeneratedField::Header),
+                            "services" => Ok(GeneratedField::Services),
+                            "next" => Ok(GeneratedField::Next),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ListServiceStatesResponse;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.ListServiceStatesResponse")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ListServiceStatesResponse, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut header__ = None;
+                let mut services__ = None;
+                let mut next__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Header => {
+                            if header__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("header"));
+                            }
+                            header__ = map_.next_value()?;
+                        }
+                        GeneratedField::Services => {
+                            if services__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("services"));
+                            }
+                            services__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Next => {
+                            if next__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("next"));
+                            }
+                            next__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(ListServiceStatesResponse {
+                    header: header__,
+                    services: services__.unwrap_or_default(),
+                    next: next__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.ListServiceStatesResponse", FIELDS, GeneratedVisitor)
     }
 }
 impl serde::Serialize for ListServicesRequest {
@@ -32871,6 +33184,12 @@ impl serde::Serialize for RouteEntry {
         if !self.balancers.is_empty() {
             len += 1;
         }
+        if self.state != 0 {
+            len += 1;
+        }
+        if self.problem.is_some() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.RouteEntry", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -32893,6 +33212,14 @@ impl serde::Serialize for RouteEntry {
         if !self.balancers.is_empty() {
             struct_ser.serialize_field("balancers", &self.balancers)?;
         }
+        if self.state != 0 {
+            let v = service_state::State::try_from(self.state)
+                .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", self.state)))?;
+            struct_ser.serialize_field("state", &v)?;
+        }
+        if let Some(v) = self.problem.as_ref() {
+            struct_ser.serialize_field("problem", v)?;
+        }
         struct_ser.end()
     }
 }
@@ -32910,6 +33237,8 @@ impl<'de> serde::Deserialize<'de> for RouteEntry {
             "definition",
             "urls",
             "balancers",
+            "state",
+            "problem",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -32921,6 +33250,8 @@ impl<'de> serde::Deserialize<'de> for RouteEntry {
             Definition,
             Urls,
             Balancers,
+            State,
+            Problem,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -32950,6 +33281,8 @@ impl<'de> serde::Deserialize<'de> for RouteEntry {
                             "definition" => Ok(GeneratedField::Definition),
                             "urls" => Ok(GeneratedField::Urls),
                             "balancers" => Ok(GeneratedField::Balancers),
+                            "state" => Ok(GeneratedField::State),
+                            "problem" => Ok(GeneratedField::Problem),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -32976,6 +33309,8 @@ impl<'de> serde::Deserialize<'de> for RouteEntry {
                 let mut definition__ = None;
                 let mut urls__ = None;
                 let mut balancers__ = None;
+                let mut state__ = None;
+                let mut problem__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -33020,6 +33355,18 @@ impl<'de> serde::Deserialize<'de> for RouteEntry {
                             }
                             balancers__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::State => {
+                            if state__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("state"));
+                            }
+                            state__ = Some(map_.next_value::<service_state::State>()? as i32);
+                        }
+                        GeneratedField::Problem => {
+                            if problem__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("problem"));
+                            }
+                            problem__ = map_.next_value()?;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -33033,6 +33380,8 @@ impl<'de> serde::Deserialize<'de> for RouteEntry {
                     definition: definition__.unwrap_or_default(),
                     urls: urls__.unwrap_or_default(),
                     balancers: balancers__.unwrap_or_default(),
+                    state: state__.unwrap_or_default(),
+                    problem: problem__,
                 })
             }
         }
@@ -34382,6 +34731,564 @@ impl<'de> serde::Deserialize<'de> for ServiceDeploys {
             }
         }
         deserializer.deserialize_struct("registry.v1.ServiceDeploys", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ServiceProblem {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if self.cause != 0 {
+            len += 1;
+        }
+        if self.state != 0 {
+            len += 1;
+        }
+        if !self.message.is_empty() {
+            len += 1;
+        }
+        if !self.remedy.is_empty() {
+            len += 1;
+        }
+        if !self.hosts.is_empty() {
+            len += 1;
+        }
+        if !self.instances.is_empty() {
+            len += 1;
+        }
+        if !self.output.is_empty() {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.ServiceProblem", len)?;
+        if self.cause != 0 {
+            let v = service_problem::Cause::try_from(self.cause)
+                .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", self.cause)))?;
+            struct_ser.serialize_field("cause", &v)?;
+        }
+        if self.state != 0 {
+            let v = service_state::State::try_from(self.state)
+                .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", self.state)))?;
+            struct_ser.serialize_field("state", &v)?;
+        }
+        if !self.message.is_empty() {
+            struct_ser.serialize_field("message", &self.message)?;
+        }
+        if !self.remedy.is_empty() {
+            struct_ser.serialize_field("remedy", &self.remedy)?;
+        }
+        if !self.hosts.is_empty() {
+            struct_ser.serialize_field("hosts", &self.hosts)?;
+        }
+        if !self.instances.is_empty() {
+            struct_ser.serialize_field("instances", &self.instances)?;
+        }
+        if !self.output.is_empty() {
+            struct_ser.serialize_field("output", &self.output)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ServiceProblem {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "cause",
+            "state",
+            "message",
+            "remedy",
+            "hosts",
+            "instances",
+            "output",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Cause,
+            State,
+            Message,
+            Remedy,
+            Hosts,
+            Instances,
+            Output,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "cause" => Ok(GeneratedField::Cause),
+                            "state" => Ok(GeneratedField::State),
+                            "message" => Ok(GeneratedField::Message),
+                            "remedy" => Ok(GeneratedField::Remedy),
+                            "hosts" => Ok(GeneratedField::Hosts),
+                            "instances" => Ok(GeneratedField::Instances),
+                            "output" => Ok(GeneratedField::Output),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ServiceProblem;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.ServiceProblem")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ServiceProblem, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut cause__ = None;
+                let mut state__ = None;
+                let mut message__ = None;
+                let mut remedy__ = None;
+                let mut hosts__ = None;
+                let mut instances__ = None;
+                let mut output__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Cause => {
+                            if cause__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("cause"));
+                            }
+                            cause__ = Some(map_.next_value::<service_problem::Cause>()? as i32);
+                        }
+                        GeneratedField::State => {
+                            if state__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("state"));
+                            }
+                            state__ = Some(map_.next_value::<service_state::State>()? as i32);
+                        }
+                        GeneratedField::Message => {
+                            if message__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("message"));
+                            }
+                            message__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Remedy => {
+                            if remedy__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("remedy"));
+                            }
+                            remedy__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Hosts => {
+                            if hosts__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("hosts"));
+                            }
+                            hosts__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Instances => {
+                            if instances__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("instances"));
+                            }
+                            instances__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::Output => {
+                            if output__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("output"));
+                            }
+                            output__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(ServiceProblem {
+                    cause: cause__.unwrap_or_default(),
+                    state: state__.unwrap_or_default(),
+                    message: message__.unwrap_or_default(),
+                    remedy: remedy__.unwrap_or_default(),
+                    hosts: hosts__.unwrap_or_default(),
+                    instances: instances__.unwrap_or_default(),
+                    output: output__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.ServiceProblem", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for service_problem::Cause {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        let variant = match self {
+            Self::Unspecified => "CAUSE_UNSPECIFIED",
+            Self::Pause => "PAUSE",
+            Self::NoBalancer => "NO_BALANCER",
+            Self::Dependency => "DEPENDENCY",
+            Self::Crash => "CRASH",
+            Self::Hang => "HANG",
+            Self::FailedCheck => "FAILED_CHECK",
+            Self::MissingCopy => "MISSING_COPY",
+            Self::RejectedRoute => "REJECTED_ROUTE",
+            Self::ClosedPort => "CLOSED_PORT",
+            Self::NoInstance => "NO_INSTANCE",
+            Self::Expired => "EXPIRED",
+            Self::Overload => "OVERLOAD",
+            Self::FailedRequests => "FAILED_REQUESTS",
+            Self::Deploy => "DEPLOY",
+            Self::DifferentSetup => "DIFFERENT_SETUP",
+            Self::NewLeader => "NEW_LEADER",
+        };
+        serializer.serialize_str(variant)
+    }
+}
+impl<'de> serde::Deserialize<'de> for service_problem::Cause {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "CAUSE_UNSPECIFIED",
+            "PAUSE",
+            "NO_BALANCER",
+            "DEPENDENCY",
+            "CRASH",
+            "HANG",
+            "FAILED_CHECK",
+            "MISSING_COPY",
+            "REJECTED_ROUTE",
+            "CLOSED_PORT",
+            "NO_INSTANCE",
+            "EXPIRED",
+            "OVERLOAD",
+            "FAILED_REQUESTS",
+            "DEPLOY",
+            "DIFFERENT_SETUP",
+            "NEW_LEADER",
+        ];
+
+        struct GeneratedVisitor;
+
+        impl serde::de::Visitor<'_> for GeneratedVisitor {
+            type Value = service_problem::Cause;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                write!(formatter, "expected one of: {:?}", &FIELDS)
+            }
+
+            fn visit_i64<E>(self, v: i64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Signed(v), &self)
+                    })
+            }
+
+            fn visit_u64<E>(self, v: u64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Unsigned(v), &self)
+                    })
+            }
+
+            fn visit_str<E>(self, value: &str) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                match value {
+                    "CAUSE_UNSPECIFIED" => Ok(service_problem::Cause::Unspecified),
+                    "PAUSE" => Ok(service_problem::Cause::Pause),
+                    "NO_BALANCER" => Ok(service_problem::Cause::NoBalancer),
+                    "DEPENDENCY" => Ok(service_problem::Cause::Dependency),
+                    "CRASH" => Ok(service_problem::Cause::Crash),
+                    "HANG" => Ok(service_problem::Cause::Hang),
+                    "FAILED_CHECK" => Ok(service_problem::Cause::FailedCheck),
+                    "MISSING_COPY" => Ok(service_problem::Cause::MissingCopy),
+                    "REJECTED_ROUTE" => Ok(service_problem::Cause::RejectedRoute),
+                    "CLOSED_PORT" => Ok(service_problem::Cause::ClosedPort),
+                    "NO_INSTANCE" => Ok(service_problem::Cause::NoInstance),
+                    "EXPIRED" => Ok(service_problem::Cause::Expired),
+                    "OVERLOAD" => Ok(service_problem::Cause::Overload),
+                    "FAILED_REQUESTS" => Ok(service_problem::Cause::FailedRequests),
+                    "DEPLOY" => Ok(service_problem::Cause::Deploy),
+                    "DIFFERENT_SETUP" => Ok(service_problem::Cause::DifferentSetup),
+                    "NEW_LEADER" => Ok(service_problem::Cause::NewLeader),
+                    _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
+                }
+            }
+        }
+        deserializer.deserialize_any(GeneratedVisitor)
+    }
+}
+impl serde::Serialize for ServiceState {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        use serde::ser::SerializeStruct;
+        let mut len = 0;
+        if !self.service.is_empty() {
+            len += 1;
+        }
+        if self.state != 0 {
+            len += 1;
+        }
+        if !self.problems.is_empty() {
+            len += 1;
+        }
+        if self.alerts_off {
+            len += 1;
+        }
+        let mut struct_ser = serializer.serialize_struct("registry.v1.ServiceState", len)?;
+        if !self.service.is_empty() {
+            struct_ser.serialize_field("service", &self.service)?;
+        }
+        if self.state != 0 {
+            let v = service_state::State::try_from(self.state)
+                .map_err(|_| serde::ser::Error::custom(format!("Invalid variant {}", self.state)))?;
+            struct_ser.serialize_field("state", &v)?;
+        }
+        if !self.problems.is_empty() {
+            struct_ser.serialize_field("problems", &self.problems)?;
+        }
+        if self.alerts_off {
+            struct_ser.serialize_field("alertsOff", &self.alerts_off)?;
+        }
+        struct_ser.end()
+    }
+}
+impl<'de> serde::Deserialize<'de> for ServiceState {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "service",
+            "state",
+            "problems",
+            "alerts_off",
+            "alertsOff",
+        ];
+
+        #[allow(clippy::enum_variant_names)]
+        enum GeneratedField {
+            Service,
+            State,
+            Problems,
+            AlertsOff,
+            __SkipField__,
+        }
+        impl<'de> serde::Deserialize<'de> for GeneratedField {
+            fn deserialize<D>(deserializer: D) -> std::result::Result<GeneratedField, D::Error>
+            where
+                D: serde::Deserializer<'de>,
+            {
+                struct GeneratedVisitor;
+
+                impl serde::de::Visitor<'_> for GeneratedVisitor {
+                    type Value = GeneratedField;
+
+                    fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                        write!(formatter, "expected one of: {:?}", &FIELDS)
+                    }
+
+                    #[allow(unused_variables)]
+                    fn visit_str<E>(self, value: &str) -> std::result::Result<GeneratedField, E>
+                    where
+                        E: serde::de::Error,
+                    {
+                        match value {
+                            "service" => Ok(GeneratedField::Service),
+                            "state" => Ok(GeneratedField::State),
+                            "problems" => Ok(GeneratedField::Problems),
+                            "alertsOff" | "alerts_off" => Ok(GeneratedField::AlertsOff),
+                            _ => Ok(GeneratedField::__SkipField__),
+                        }
+                    }
+                }
+                deserializer.deserialize_identifier(GeneratedVisitor)
+            }
+        }
+        struct GeneratedVisitor;
+        impl<'de> serde::de::Visitor<'de> for GeneratedVisitor {
+            type Value = ServiceState;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                formatter.write_str("struct registry.v1.ServiceState")
+            }
+
+            fn visit_map<V>(self, mut map_: V) -> std::result::Result<ServiceState, V::Error>
+                where
+                    V: serde::de::MapAccess<'de>,
+            {
+                let mut service__ = None;
+                let mut state__ = None;
+                let mut problems__ = None;
+                let mut alerts_off__ = None;
+                while let Some(k) = map_.next_key()? {
+                    match k {
+                        GeneratedField::Service => {
+                            if service__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("service"));
+                            }
+                            service__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::State => {
+                            if state__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("state"));
+                            }
+                            state__ = Some(map_.next_value::<service_state::State>()? as i32);
+                        }
+                        GeneratedField::Problems => {
+                            if problems__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("problems"));
+                            }
+                            problems__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::AlertsOff => {
+                            if alerts_off__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("alertsOff"));
+                            }
+                            alerts_off__ = Some(map_.next_value()?);
+                        }
+                        GeneratedField::__SkipField__ => {
+                            let _ = map_.next_value::<serde::de::IgnoredAny>()?;
+                        }
+                    }
+                }
+                Ok(ServiceState {
+                    service: service__.unwrap_or_default(),
+                    state: state__.unwrap_or_default(),
+                    problems: problems__.unwrap_or_default(),
+                    alerts_off: alerts_off__.unwrap_or_default(),
+                })
+            }
+        }
+        deserializer.deserialize_struct("registry.v1.ServiceState", FIELDS, GeneratedVisitor)
+    }
+}
+impl serde::Serialize for service_state::State {
+    #[allow(deprecated)]
+    fn serialize<S>(&self, serializer: S) -> std::result::Result<S::Ok, S::Error>
+    where
+        S: serde::Serializer,
+    {
+        let variant = match self {
+            Self::Unspecified => "STATE_UNSPECIFIED",
+            Self::Idle => "IDLE",
+            Self::Ok => "OK",
+            Self::Warning => "WARNING",
+            Self::Unknown => "UNKNOWN",
+            Self::Paused => "PAUSED",
+            Self::Stopped => "STOPPED",
+            Self::Degraded => "DEGRADED",
+            Self::Failing => "FAILING",
+        };
+        serializer.serialize_str(variant)
+    }
+}
+impl<'de> serde::Deserialize<'de> for service_state::State {
+    #[allow(deprecated)]
+    fn deserialize<D>(deserializer: D) -> std::result::Result<Self, D::Error>
+    where
+        D: serde::Deserializer<'de>,
+    {
+        const FIELDS: &[&str] = &[
+            "STATE_UNSPECIFIED",
+            "IDLE",
+            "OK",
+            "WARNING",
+            "UNKNOWN",
+            "PAUSED",
+            "STOPPED",
+            "DEGRADED",
+            "FAILING",
+        ];
+
+        struct GeneratedVisitor;
+
+        impl serde::de::Visitor<'_> for GeneratedVisitor {
+            type Value = service_state::State;
+
+            fn expecting(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                write!(formatter, "expected one of: {:?}", &FIELDS)
+            }
+
+            fn visit_i64<E>(self, v: i64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Signed(v), &self)
+                    })
+            }
+
+            fn visit_u64<E>(self, v: u64) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                i32::try_from(v)
+                    .ok()
+                    .and_then(|x| x.try_into().ok())
+                    .ok_or_else(|| {
+                        serde::de::Error::invalid_value(serde::de::Unexpected::Unsigned(v), &self)
+                    })
+            }
+
+            fn visit_str<E>(self, value: &str) -> std::result::Result<Self::Value, E>
+            where
+                E: serde::de::Error,
+            {
+                match value {
+                    "STATE_UNSPECIFIED" => Ok(service_state::State::Unspecified),
+                    "IDLE" => Ok(service_state::State::Idle),
+                    "OK" => Ok(service_state::State::Ok),
+                    "WARNING" => Ok(service_state::State::Warning),
+                    "UNKNOWN" => Ok(service_state::State::Unknown),
+                    "PAUSED" => Ok(service_state::State::Paused),
+                    "STOPPED" => Ok(service_state::State::Stopped),
+                    "DEGRADED" => Ok(service_state::State::Degraded),
+                    "FAILING" => Ok(service_state::State::Failing),
+                    _ => Err(serde::de::Error::unknown_variant(value, FIELDS)),
+                }
+            }
+        }
+        deserializer.deserialize_any(GeneratedVisitor)
     }
 }
 impl serde::Serialize for ServiceSummary {
@@ -36068,6 +36975,9 @@ impl serde::Serialize for SettingsEntry {
         if !self.tcp_tag.is_empty() {
             len += 1;
         }
+        if self.alerts_off {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.SettingsEntry", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -36111,6 +37021,9 @@ impl serde::Serialize for SettingsEntry {
         if !self.tcp_tag.is_empty() {
             struct_ser.serialize_field("tcpTag", &self.tcp_tag)?;
         }
+        if self.alerts_off {
+            struct_ser.serialize_field("alertsOff", &self.alerts_off)?;
+        }
         struct_ser.end()
     }
 }
@@ -36144,6 +37057,8 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
             "tcpPort",
             "tcp_tag",
             "tcpTag",
+            "alerts_off",
+            "alertsOff",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -36162,6 +37077,7 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
             AddPrefix,
             TcpPort,
             TcpTag,
+            AlertsOff,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -36198,6 +37114,7 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
                             "addPrefix" | "add_prefix" => Ok(GeneratedField::AddPrefix),
                             "tcpPort" | "tcp_port" => Ok(GeneratedField::TcpPort),
                             "tcpTag" | "tcp_tag" => Ok(GeneratedField::TcpTag),
+                            "alertsOff" | "alerts_off" => Ok(GeneratedField::AlertsOff),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -36231,6 +37148,7 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
                 let mut add_prefix__ = None;
                 let mut tcp_port__ = None;
                 let mut tcp_tag__ = None;
+                let mut alerts_off__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -36330,6 +37248,12 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
                             }
                             tcp_tag__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::AlertsOff => {
+                            if alerts_off__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("alertsOff"));
+                            }
+                            alerts_off__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -36350,6 +37274,7 @@ impl<'de> serde::Deserialize<'de> for SettingsEntry {
                     add_prefix: add_prefix__,
                     tcp_port: tcp_port__.unwrap_or_default(),
                     tcp_tag: tcp_tag__.unwrap_or_default(),
+                    alerts_off: alerts_off__.unwrap_or_default(),
                 })
             }
         }
@@ -41316,6 +42241,9 @@ impl serde::Serialize for UpdateSettingsRequest {
         if self.tcp_tag.is_some() {
             len += 1;
         }
+        if self.alerts_off.is_some() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.UpdateSettingsRequest", len)?;
         if !self.service.is_empty() {
             struct_ser.serialize_field("service", &self.service)?;
@@ -41365,6 +42293,9 @@ impl serde::Serialize for UpdateSettingsRequest {
         if let Some(v) = self.tcp_tag.as_ref() {
             struct_ser.serialize_field("tcpTag", v)?;
         }
+        if let Some(v) = self.alerts_off.as_ref() {
+            struct_ser.serialize_field("alertsOff", v)?;
+        }
         struct_ser.end()
     }
 }
@@ -41401,6 +42332,8 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
             "tcpPort",
             "tcp_tag",
             "tcpTag",
+            "alerts_off",
+            "alertsOff",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -41421,6 +42354,7 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
             AddPrefix,
             TcpPort,
             TcpTag,
+            AlertsOff,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -41459,6 +42393,7 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
                             "addPrefix" | "add_prefix" => Ok(GeneratedField::AddPrefix),
                             "tcpPort" | "tcp_port" => Ok(GeneratedField::TcpPort),
                             "tcpTag" | "tcp_tag" => Ok(GeneratedField::TcpTag),
+                            "alertsOff" | "alerts_off" => Ok(GeneratedField::AlertsOff),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -41494,6 +42429,7 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
                 let mut add_prefix__ = None;
                 let mut tcp_port__ = None;
                 let mut tcp_tag__ = None;
+                let mut alerts_off__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Service => {
@@ -41605,6 +42541,12 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
                             }
                             tcp_tag__ = map_.next_value()?;
                         }
+                        GeneratedField::AlertsOff => {
+                            if alerts_off__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("alertsOff"));
+                            }
+                            alerts_off__ = map_.next_value()?;
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -41627,6 +42569,7 @@ impl<'de> serde::Deserialize<'de> for UpdateSettingsRequest {
                     add_prefix: add_prefix__,
                     tcp_port: tcp_port__,
                     tcp_tag: tcp_tag__,
+                    alerts_off: alerts_off__,
                 })
             }
         }
@@ -41951,6 +42894,9 @@ impl serde::Serialize for WaitSettingsRequest {
         if !self.by.is_empty() {
             len += 1;
         }
+        if !self.why.is_empty() {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.WaitSettingsRequest", len)?;
         if self.settings_revision != 0 {
             #[allow(clippy::needless_borrow)]
@@ -41962,6 +42908,9 @@ impl serde::Serialize for WaitSettingsRequest {
         }
         if !self.by.is_empty() {
             struct_ser.serialize_field("by", &self.by)?;
+        }
+        if !self.why.is_empty() {
+            struct_ser.serialize_field("why", &self.why)?;
         }
         struct_ser.end()
     }
@@ -41978,6 +42927,7 @@ impl<'de> serde::Deserialize<'de> for WaitSettingsRequest {
             "deadline_ms",
             "deadlineMs",
             "by",
+            "why",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -41985,6 +42935,7 @@ impl<'de> serde::Deserialize<'de> for WaitSettingsRequest {
             SettingsRevision,
             DeadlineMs,
             By,
+            Why,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -42010,6 +42961,7 @@ impl<'de> serde::Deserialize<'de> for WaitSettingsRequest {
                             "settingsRevision" | "settings_revision" => Ok(GeneratedField::SettingsRevision),
                             "deadlineMs" | "deadline_ms" => Ok(GeneratedField::DeadlineMs),
                             "by" => Ok(GeneratedField::By),
+                            "why" => Ok(GeneratedField::Why),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -42032,6 +42984,7 @@ impl<'de> serde::Deserialize<'de> for WaitSettingsRequest {
                 let mut settings_revision__ = None;
                 let mut deadline_ms__ = None;
                 let mut by__ = None;
+                let mut why__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::SettingsRevision => {
@@ -42056,6 +43009,12 @@ impl<'de> serde::Deserialize<'de> for WaitSettingsRequest {
                             }
                             by__ = Some(map_.next_value()?);
                         }
+                        GeneratedField::Why => {
+                            if why__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("why"));
+                            }
+                            why__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -42065,6 +43024,7 @@ impl<'de> serde::Deserialize<'de> for WaitSettingsRequest {
                     settings_revision: settings_revision__.unwrap_or_default(),
                     deadline_ms: deadline_ms__,
                     by: by__.unwrap_or_default(),
+                    why: why__.unwrap_or_default(),
                 })
             }
         }

@@ -233,6 +233,13 @@ pub enum CommandV1<'a> {
         reg_rev: u64,
         ready: Option<Cow<'a, [u64]>>,
     },
+    /// Since version 11. A change that sets `alerts_off`.
+    SetSettingsV11 {
+        service: Cow<'a, str>,
+        change: ChangeV7<'a>,
+        calls: Cow<'a, CallsChange>,
+        alerts_off: bool,
+    },
 }
 
 #[derive(Serialize, Deserialize)]
@@ -365,6 +372,11 @@ pub enum OutcomeV1<'a> {
     },
     /// Since version 9.
     SettingsSetV9 {
+        settings: SettingsV9<'a>,
+        revision: u64,
+    },
+    /// Since version 11. The settings also have `alerts_off`.
+    SettingsSetV11 {
         settings: SettingsV9<'a>,
         revision: u64,
     },

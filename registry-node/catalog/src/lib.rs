@@ -75,7 +75,7 @@ use retired::Retired;
 use revisions::ServiceRevisions;
 pub use roster::{PARTICIPANTS_MAX, Participant, Roster};
 use sessions::{Done, Sessions};
-pub use settings::{SETTINGS_BYTES_MAX, Settings, SettingsChange, SettingsTable};
+pub use settings::{ALERTS_OFF_LEVEL, SETTINGS_BYTES_MAX, Settings, SettingsChange, SettingsTable};
 pub use snapshot::{Chunks, RestoreError, Restoring};
 use tables::{Table, Tables};
 pub use tokens::{

@@ -27,6 +27,9 @@ pub const PREVIOUS_TRAFFIC_MAX: usize = 4;
 /// Maximum size of all settings, counted as the length of each name plus 16 bytes. Balancers fetch them in one message.
 pub const SETTINGS_BYTES_MAX: usize = 2 << 20;
 
+/// The feature level from which a service's alerts can be turned off.
+pub const ALERTS_OFF_LEVEL: u32 = 11;
+
 /// The settings of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
@@ -45,6 +48,8 @@ pub struct Settings {
     pub max_requests: u32,
     /// The settings of internal calls.
     pub calls: CallSettings,
+    /// Whether the heartbeat and the alerts ignore the service's problems.
+    pub alerts_off: bool,
 }
 
 impl Settings {
@@ -94,6 +99,7 @@ impl Settings {
             internal: change.internal.unwrap_or(self.internal),
             max_requests: change.max_requests.unwrap_or(self.max_requests),
             calls: calls.with(&change.calls),
+            alerts_off: change.alerts_off.unwrap_or(self.alerts_off),
         }
     }
 }
@@ -119,6 +125,8 @@ pub struct SettingsChange {
     pub max_requests: Option<u32>,
     /// The new settings of internal calls.
     pub calls: CallsChange,
+    /// Whether alerts are off. It needs [`ALERTS_OFF_LEVEL`].
+    pub alerts_off: Option<bool>,
 }
 
 impl SettingsChange {
@@ -330,8 +338,16 @@ fn bytes(service: &ServiceName, settings: &Settings) -> usize {
 /// Each group of fields counts only if it is set, as in the hashes that nodes have stored. The 6 tells the second group from
 /// the first.
 fn settings_hash(service: &ServiceName, settings: &Settings) -> u64 {
-    let Settings { min_ready, traffic, min_drain_ms, previous_traffic, internal, max_requests, calls } =
-        settings;
+    let Settings {
+        min_ready,
+        traffic,
+        min_drain_ms,
+        previous_traffic,
+        internal,
+        max_requests,
+        calls,
+        alerts_off,
+    } = settings;
     let hash = item_hash(tag::SETTINGS, &(service.as_str(), min_ready, traffic));
     let hash = match settings.has_v5_fields() {
         true => chain(&[hash, item_hash(tag::SETTINGS, &(min_drain_ms, previous_traffic))]),
@@ -341,5 +357,6 @@ fn settings_hash(service: &ServiceName, settings: &Settings) -> u64 {
         true => chain(&[hash, item_hash(tag::SETTINGS, &(max_requests, internal, 6_u32))]),
         false => hash,
     };
-    if calls.is_default() { hash } else { chain(&[hash, item_hash(tag::SETTINGS, calls)]) }
+    let hash = if calls.is_default() { hash } else { chain(&[hash, item_hash(tag::SETTINGS, calls)]) };
+    if *alerts_off { chain(&[hash, item_hash(tag::SETTINGS, &"alerts off")]) } else { hash }
 }

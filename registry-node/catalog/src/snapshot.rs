@@ -158,6 +158,10 @@ impl Restoring {
                 ItemV1::SettingsV9 { service, settings } => {
                     catalog.settings.insert(&ServiceName::new(service).map_err(invalid)?, settings.into());
                 }
+                ItemV1::SettingsV11 { service, settings } => {
+                    let settings = Settings { alerts_off: true, ..settings.into() };
+                    catalog.settings.insert(&ServiceName::new(service).map_err(invalid)?, settings);
+                }
                 ItemV1::Identity(identity) => *next_identity = identity.into(),
                 ItemV1::Tokens { version, revoked_floor } => catalog.tokens.set_state(version, revoked_floor),
                 ItemV1::Token(token) => {

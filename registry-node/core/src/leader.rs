@@ -347,10 +347,15 @@ impl Inner {
         extension: Option<&Extension>,
     ) -> Result<Result<Response, Failure>, Error> {
         let record = || {
-            self.look(term, |Term { tracker, log, .. }, catalog| {
-                tracker.acknowledge_with(catalog, ack, extension, |tracker| {
-                    log.acknowledge(tracker, catalog, ack, Instant::now().into_std())
-                })
+            self.look(term, |Term { tracker, log, traffic, .. }, catalog| {
+                let now = Instant::now().into_std();
+                let recorded = tracker.acknowledge_with(catalog, ack, extension, |tracker| {
+                    log.acknowledge(tracker, catalog, ack, now)
+                });
+                for (service, count) in tracker.take_refusals() {
+                    traffic.record_refusals(catalog, &service, count, now);
+                }
+                recorded
             })
         };
         let mut recorded = record()?;

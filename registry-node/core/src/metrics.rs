@@ -101,8 +101,6 @@ pub struct Metrics {
     denied: IntCounterVec,
     /// Calls and watch updates that anonymous grants allowed.
     anonymous_requests: IntCounter,
-    /// Reads of Consul's key-value store without a grant for keys.
-    consul_key_reads: IntCounter,
     /// Audit lines that did not fit in the buffer or could not be written.
     audit_dropped: IntCounter,
     /// Tokens in the catalog.
@@ -198,10 +196,6 @@ impl Metrics {
             anonymous_requests: counter(
                 "registry_anonymous_requests_total",
                 "Calls and watch updates that anonymous grants allowed",
-            ),
-            consul_key_reads: counter(
-                "registry_consul_key_reads_total",
-                "Reads of Consul's key-value store that got 404 because the caller has no grant for keys",
             ),
             audit_dropped: counter("registry_audit_dropped_lines_total", "Audit lines that were not written"),
             tokens: gauge("registry_tokens", "Tokens in the catalog, including expired ones"),
@@ -331,12 +325,6 @@ impl Metrics {
         let refused = self.limit_refusals.with_label_values(&[limit]);
         refused.inc();
         refused.get()
-    }
-
-    /// Records a read of Consul's key-value store without a grant for keys, and returns the number of such reads.
-    pub fn consul_key_read(&self) -> u64 {
-        self.consul_key_reads.inc();
-        self.consul_key_reads.get()
     }
 
     /// Records expired leases.

@@ -2,7 +2,7 @@
 //! roster and waits for fresh acknowledgements.
 //!
 //! `verdict` decides whether a barrier holds, `shortages` who serves, and `budget` whether a guarded drain may proceed.
-//! `roster` decides when an entry ends. `rotation` and `log` describe instances and barriers for operators, and `tables` has
+//! `roster` decides when an entry ends. `rotation`, `survey` and `log` describe instances, services and barriers, and `tables` has
 //! the barrier on a table's revision. Time is an argument. The serializable types travel between nodes, so a change to one
 //! needs a new feature level.
 
@@ -13,6 +13,7 @@ mod roster;
 mod rotation;
 mod selectors;
 mod shortages;
+mod survey;
 mod tables;
 #[cfg(test)]
 mod tests;
@@ -27,6 +28,7 @@ use flux_records::{Cause, json_only};
 use registry_catalog::{Catalog, InstanceId, Participant, Phase, Refusal, ServiceName, Spec, tables::Table};
 use serde::{Deserialize, Serialize};
 
+pub(crate) use self::survey::{Balancers, Instances, Reported, Survey};
 use self::{budget::ReadySets, tables::Served};
 pub use self::{
     budget::{Budget, DrainKind, DrainPlan},
@@ -35,7 +37,7 @@ pub use self::{
     roster::{AbsentBalancer, absent_balancers},
     rotation::{Rotation, RotationList, RotationState, RotationSummary},
     selectors::{SELECTOR_BYTES_MAX, Selectors},
-    shortages::{FileRoute, Need, Shortage, Target, UnservedRoutes, placement_shortages},
+    shortages::{FileRoute, Need, Shortage, Target, UnservedRoutes, placement_shortages, stored_targets},
     tables::{
         Details, Extension, NoticeFilter, ParticipantReport, Problem, ProblemKind, TableBarrier, TableVerdict,
     },
@@ -187,6 +189,8 @@ pub struct Tracker {
     /// Increases whenever the result of a barrier or drain may have changed for a reason other than the catalog.
     version: u64,
     ready_sets: ReadySets,
+    /// The refused requests that [`Tracker::take_refusals`] has not returned yet.
+    refusals: BTreeMap<ServiceName, u64>,
 }
 
 #[derive(Debug)]
@@ -244,6 +248,7 @@ impl Tracker {
             ticked: now,
             version: 0,
             ready_sets: ReadySets::default(),
+            refusals: BTreeMap::new(),
         }
     }
 

@@ -7,9 +7,10 @@
 //! what `hosts` sees of the instances and `supervisors`, and from what `judge` concludes about the balancers' counts. `running`
 //! has those of a running deploy, and `upkeep` the others. `assignment` turns the rows into the orders for one supervisor.
 //! `lost` has the rules for lost balancers and expired instances, and `health` those for the supervisors' health checks.
-//! `migrate` reads the rows that earlier releases have stored.
+//! `exits` remembers why supervisors have exited. `migrate` reads the rows that earlier releases have stored.
 
 mod assignment;
+mod exits;
 mod fleet;
 mod health;
 mod hosts;
@@ -33,10 +34,11 @@ pub use flux_records::{
     supervision::{Assignment, CopyReport, CopyState},
 };
 
+pub(crate) use self::placements::Copies;
 pub use self::{
     leader::{Engine, Heard, Transition},
     record::{
-        Deploy, DeployKind, DeployPlan, Ending, Findings, HISTORY_MAX, HostState, HostStatus,
+        Deploy, DeployKind, DeployPlan, Ending, Findings, HISTORY_MAX, HostState, HostStatus, Lead,
         RESTART_HOLD_MS, Stage, check_version, clip,
     },
     running::{Output, Progress},

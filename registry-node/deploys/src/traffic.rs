@@ -1,9 +1,11 @@
 //! The leader's record of the attempts that balancers make, by service, version and instance.
 //!
 //! It is not replicated, so a new leader starts with nothing. Only services with traffic take memory. `counts` has the
-//! plain numbers, `window` keeps them by time, and `summary` describes them to operators.
+//! plain numbers, `window` keeps them by time, `summary` describes them to operators, and `failures` for the state of
+//! a service.
 
 mod counts;
+mod failures;
 mod summary;
 mod window;
 
@@ -15,8 +17,10 @@ use std::{
     time::{Duration, Instant},
 };
 
+use flux_records::Pause;
 use registry_catalog::{Catalog, InstanceId, ServiceName, Spec, tables::Table};
 
+pub(crate) use self::failures::Failures;
 use self::window::{History, Window};
 pub use self::{
     counts::{Batch, Counts, Histogram, Sample, Tally},
@@ -26,6 +30,7 @@ pub use self::{
     },
     window::{HISTORY, Point, STEP, WINDOW},
 };
+use crate::service_states::pause_of;
 
 /// The maximum number of versions with a history, over all services. Each takes about 12 KiB.
 pub const VERSIONS_MAX: usize = 5_000;
@@ -33,6 +38,9 @@ pub const VERSIONS_MAX: usize = 5_000;
 pub const INSTANCES_MAX: usize = 20_000;
 /// The maximum number of samples in a batch.
 pub const SAMPLES_MAX: usize = 1_000;
+
+/// The version under which the requests that found no instance are counted. No deploy can have it.
+pub const NO_INSTANCE: &str = "no instance";
 
 /// How long a participant's last batch number is kept. Batches older than [`WINDOW`] are ignored, so that is enough to
 /// recognise every repetition.
@@ -46,6 +54,8 @@ const QUIET_AFTER: Duration = Duration::from_mins(10);
 pub struct Recent {
     /// The counts since it last asked.
     pub samples: Vec<Sample>,
+    /// The requests that have found no instance since then.
+    pub refused: u64,
     /// Whether the service is known to have had no request for ten minutes.
     pub is_quiet: bool,
 }
@@ -77,8 +87,15 @@ pub struct TrafficLog {
     lacks_past: bool,
     /// The step in which old counts were last dropped.
     swept: u32,
-    /// The counts that [`TrafficLog::take`] has not returned yet, by instance and version.
-    subscriptions: BTreeMap<ServiceName, BTreeMap<(InstanceId, String), Counts>>,
+    subscriptions: BTreeMap<ServiceName, Subscription>,
+}
+
+/// The counts that [`TrafficLog::take`] has not returned yet.
+#[derive(Debug, Default)]
+struct Subscription {
+    /// By instance and version.
+    samples: BTreeMap<(InstanceId, String), Counts>,
+    refused: u64,
 }
 
 #[derive(Debug)]
@@ -123,10 +140,10 @@ impl TrafficLog {
         let closed = now.checked_sub(batch.age).unwrap_or(now).max(self.started);
         let mut is_news = false;
         for sample in batch.samples {
-            if !self.add(&sample, closed) {
+            if !self.add(&sample.service, &sample.version, Some(&sample.instance), &sample.counts, closed) {
                 self.full_at = Some(now);
             }
-            if let Some(kept) = self.subscriptions.get_mut(&sample.service)
+            if let Some(Subscription { samples: kept, .. }) = self.subscriptions.get_mut(&sample.service)
                 && kept.len() < INSTANCES_MAX
             {
                 kept.entry((sample.instance, sample.version)).or_default().merge(&sample.counts);
@@ -136,8 +153,29 @@ impl TrafficLog {
         is_news
     }
 
-    /// Returns false if a limit excludes the sample's version or instance.
-    fn add(&mut self, Sample { service, version, instance, counts }: &Sample, at: Instant) -> bool {
+    /// Counts requests that a balancer has refused as failed, unless an operator has stopped their service.
+    pub fn record_refusals(&mut self, catalog: &Catalog, service: &ServiceName, count: u64, now: Instant) {
+        if matches!(pause_of(catalog, service), Some(Pause::Stopped { .. })) {
+            return;
+        }
+        let counts = Counts { other: Tally { attempts: count, failures: count }, ..Counts::default() };
+        if !self.add(service, NO_INSTANCE, None, &counts, now) {
+            self.full_at = Some(now);
+        }
+        if let Some(kept) = self.subscriptions.get_mut(service) {
+            kept.refused = kept.refused.saturating_add(count);
+        }
+    }
+
+    /// Returns false if a limit excludes the version or the instance.
+    fn add(
+        &mut self,
+        service: &ServiceName,
+        version: &str,
+        instance: Option<&InstanceId>,
+        counts: &Counts,
+        at: Instant,
+    ) -> bool {
         if !self.services.get(service).is_some_and(|known| known.versions.contains_key(version)) {
             if self.version_count == VERSIONS_MAX {
                 return false;
@@ -148,9 +186,10 @@ impl TrafficLog {
         let new = || Service { first_seen: at, last_seen: at, versions: BTreeMap::new() };
         let service = self.services.entry(service.clone()).or_insert_with(new);
         service.last_seen = service.last_seen.max(at);
-        let version = service.versions.entry(version.clone()).or_default();
+        let version = service.versions.entry(version.to_owned()).or_default();
         version.total += counts.total();
         version.history.recent.add(step, counts);
+        let Some(instance) = instance else { return true };
         if !version.instances.contains_key(instance) {
             if self.instance_count == INSTANCES_MAX {
                 return false;
@@ -216,10 +255,11 @@ impl TrafficLog {
     }
 
     /// Returns the counts of a subscribed service since the last call, with one sample for each instance and version.
-    pub fn take(&mut self, service: &ServiceName) -> Vec<Sample> {
+    pub fn take(&mut self, service: &ServiceName, now: Instant) -> Recent {
         let kept = self.subscriptions.get_mut(service).map(std::mem::take).unwrap_or_default();
         let sample =
             |((instance, version), counts)| Sample { service: service.clone(), version, instance, counts };
-        kept.into_iter().map(sample).collect()
+        let samples = kept.samples.into_iter().map(sample).collect();
+        Recent { samples, refused: kept.refused, is_quiet: self.is_quiet(service, now) }
     }
 }

@@ -21,7 +21,7 @@ use std::{ops::Deref, sync::Arc};
 
 use axum::{Router, middleware};
 
-use super::{Context, cache::Cache, throttle::Throttle};
+use super::{Context, cache::Cache};
 
 /// State shared by the handlers. It is a single pointer, because every blocking query holds a clone.
 #[derive(Clone)]
@@ -30,7 +30,6 @@ struct Consul(Arc<Shared>);
 struct Shared {
     context: Context,
     cache: Cache<reads::Key, Arc<reads::Bodies>>,
-    key_warning: Throttle,
 }
 
 impl Deref for Consul {
@@ -43,8 +42,7 @@ impl Deref for Consul {
 
 /// Builds the router of the Consul port.
 pub fn router(context: Context) -> Router {
-    let consul =
-        Consul(Arc::new(Shared { context, cache: reads::cache(), key_warning: Throttle::default() }));
+    let consul = Consul(Arc::new(Shared { context, cache: reads::cache() }));
     Router::new()
         .merge(reads::routes())
         .merge(servers::routes())

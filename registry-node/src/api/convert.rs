@@ -306,8 +306,16 @@ pub fn instances(records: &[Arc<Record>]) -> Vec<pb::Instance> {
 
 /// Converts the settings of a service.
 pub fn settings(service: &ServiceName, settings: &Settings) -> pb::SettingsEntry {
-    let Settings { min_ready, traffic, min_drain_ms, previous_traffic, internal, max_requests, calls } =
-        settings.clone();
+    let Settings {
+        min_ready,
+        traffic,
+        min_drain_ms,
+        previous_traffic,
+        internal,
+        max_requests,
+        calls,
+        alerts_off,
+    } = settings.clone();
     pb::SettingsEntry {
         service: service.to_string(),
         min_ready,
@@ -316,6 +324,7 @@ pub fn settings(service: &ServiceName, settings: &Settings) -> pb::SettingsEntry
         previous_traffic: previous_traffic.into_iter().map(Into::into).collect(),
         internal,
         max_requests,
+        alerts_off,
         response_timeout_ms: calls.response_timeout_ms,
         retry: if calls.retry == Default::default() { String::new() } else { calls.retry.to_string() },
         add_prefix: calls.add_prefix,

@@ -231,6 +231,7 @@ fn command(command: &Command) -> Value {
                 "do": "set_settings", "service": service, "min_ready": change.min_ready, "traffic": change.traffic,
                 "min_drain_ms": change.min_drain_ms, "previous_traffic": change.previous_traffic,
                 "internal": change.internal, "max_requests": change.max_requests, "calls": change.calls,
+                "alerts_off": change.alerts_off,
             })
         }
         Command::Drain { term, id, reg_rev, ready } => {
@@ -314,6 +315,7 @@ pub fn catalog(report: &StoreReport) -> io::Result<()> {
             "service": service, "min_ready": settings.min_ready, "traffic": settings.traffic,
             "min_drain_ms": settings.min_drain_ms, "previous_traffic": settings.previous_traffic,
             "internal": settings.internal, "max_requests": settings.max_requests, "calls": settings.calls,
+            "alerts_off": settings.alerts_off,
         })
     });
     let participants = catalog.roster().iter().map(

@@ -77,9 +77,12 @@ async fn commands_report_each_result_with_its_exit_code() {
     let _host = follow(&client, "10.0.0.7");
     until("the first copy", async || ids(&client).await.len() == 1).await;
     run(url, "rollback web", 3, "web has had no deploy").await;
+    run(url, "deploy wbe v1", 3, "did you mean \"web\"?").await;
+    run(url, "service set idle --route idle.test", 0, "idle.test").await;
     run(url, "deploy idle v1", 0, "idle: recorded v1").await;
     run(url, "deploy idle v1", 0, "idle: v1 is already recorded, but no instance of it is up").await;
-    run(url, "deploy idle v1", 0, "no host runs a service named").await;
+    run(url, "service set idle --route www.test", 6, "would remove these routes of idle: idle.test/").await;
+    run(url, "service set idle --route www.test --replace", 0, "removed idle.test/").await;
     run(url, "deploy web ../v2", 2, "a version has").await;
 
     let promoted = run(url, "deploy web v2 --hold 0s", 0, "web: promoted v2: not judged").await;

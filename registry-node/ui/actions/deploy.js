@@ -47,7 +47,7 @@ export function rollBack({ id, service, toVersion, fromVersion, outcome }) {
     verb: "Roll back",
     dangerous: true,
     async run(cause) {
-      await call(path`services/${service}/rollback`, { method: "POST", body: { deployId: id, to: fromVersion, ...cause } });
+      await call(path`services/${service}/rollback`, { method: "POST", body: { deployId: id, ...cause } });
       // A return to an earlier version is a new deploy, and this address shows the latest.
       if (location.hash.startsWith(`${href("deploys", service)}?`)) history.replaceState(null, "", href("deploys", service));
       return { tone: "good", message: [text(service), " is rolling back to ", old, "."] };

@@ -1,13 +1,16 @@
 // Drain, maintenance, up and deregister. Each names the registration that the user saw, so it cannot affect a newer one.
 
 /** @import { Child } from "../dom.js" */
+/** @import { ServiceState } from "../data/states.js" */
 /** @import { BarrierList, BarrierResult, Instance } from "../data/types.js" */
 /** @import { Notice } from "./notices.js" */
 import { call, path } from "../data/api.js";
 import { allows } from "../data/grants.js";
 import { foreign } from "../data/health.js";
 import { isDrainedWithHost } from "../data/pauses.js";
+import { rotation } from "../data/rotation.js";
 import { session } from "../data/session.js";
+import { h } from "../dom.js";
 import { plural } from "../format.js";
 import { barrierTimeline, inProgress } from "../views/barrier.js";
 import { button, text } from "../views/parts.js";
@@ -84,10 +87,14 @@ function deregister({ id, regRev }) {
 /** @param {Instance} instance */
 function drain({ id, service, regRev }) {
   const { minReady = 0, minDrainMs = 0 } = session.settings.byService.get(service) ?? {};
+  const group = session.watch.catalog?.services.get(service);
+  const balancers = rotation(service);
+  const isLast = !group?.instances.some((other) => other.id !== id && other.status === "UP" && !balancers?.isNotReady(other));
   let force = false;
   confirmAction({
     title: ["Drain ", text(id), "?"],
     effect: [
+      isLast && [h("b", {}, "No other instance of ", text(service), " is ready, so its requests will fail."), " "],
       "The balancers send it no new requests, and confirm when its open requests have finished.",
       minReady > 0 && ` The drain first waits until ${plural(minReady, "other instance is", "other instances are")} ready.`,
       minDrainMs > 0 && ` It lasts at least ${minDrainMs / 1000} s.`,
@@ -101,9 +108,21 @@ function drain({ id, service, regRev }) {
     },
     async run(cause) {
       const body = { regRev, force, deadlineMs: DRAIN_DEADLINE_MS, ...cause };
-      return drained(id, await call(path`instances/${id}/drain`, { method: "POST", body, timeoutMs: DRAIN_TIMEOUT_MS }));
+      const notice = drained(id, await call(path`instances/${id}/drain`, { method: "POST", body, timeoutMs: DRAIN_TIMEOUT_MS }));
+      const lack = notice.tone === "good" && (await findLack(service));
+      return lack ? { tone: "warn", message: [text(id), " is drained, but ", text(lack.message), "."] } : notice;
     },
   });
+}
+
+/**
+ * Returns the problem of a route of `service` that has no instance, if the leader knows of one.
+ * @param {string} service
+ */
+async function findLack(service) {
+  /** @type {{ services?: ServiceState[] }} */
+  const { services } = await call(path`service-states?service=${service}`).catch(() => ({}));
+  return services?.[0].problems?.find(({ cause }) => cause === "NO_INSTANCE");
 }
 
 /**

@@ -6,13 +6,16 @@ import { duration } from "../format.js";
 import { text } from "../views/parts.js";
 import { confirmAction } from "./dialog.js";
 
-/** @param {Holder} holder */
-export function endSession({ id, name, consul, ttlMs = 0, lockDelayMs = 0 }) {
+/**
+ * @param {Holder} holder
+ * @param {string} key One of its locks.
+ */
+export function endSession({ id, name, consul, ttlMs = 0, lockDelayMs = 0 }, key) {
   const delayMs = consul ? lockDelayMs : Math.max(ttlMs, lockDelayMs);
   const then = delayMs > 0 ? `They stay unavailable for ${duration(delayMs)}, so that its client has time to stop.` : "Other sessions can acquire them at once.";
   confirmAction({
     title: ["End the session ", text(name ?? id), "?"],
-    effect: `The session loses all of its locks. ${then}`,
+    effect: ["The session loses the lock ", text(key), ` and its other locks. ${then}`],
     verb: "End session",
     dangerous: true,
     async run(cause) {

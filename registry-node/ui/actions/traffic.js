@@ -3,6 +3,7 @@
 /** @import { Counts } from "../data/catalog.js" */
 /** @import { BarrierResult } from "../data/types.js" */
 import { call, path } from "../data/api.js";
+import { session } from "../data/session.js";
 import { h } from "../dom.js";
 import { integer } from "../format.js";
 import { redraw } from "../redraw.js";
@@ -21,6 +22,8 @@ export function changeShares(service, versions) {
   const isSplit = versions.some(({ share }) => share !== undefined);
   const rows = versions.map(({ version, counts, share }) => ({ version, up: counts.UP, entered: String(share ?? "") }));
   const total = () => rows.reduce((sum, { entered }) => sum + (Number(entered) || 0), 0);
+  const stored = () => JSON.stringify([...session.settings.shares(service)].sort());
+  const shown = stored();
   let clear = false;
   confirmAction({
     title: ["Change the traffic shares of ", text(service), "?"],
@@ -37,6 +40,7 @@ export function changeShares(service, versions) {
       !clear && h("p", { class: total() === 100 ? "dim" : "is-warn", role: "status" }, `Total: ${total()}% of 100%`),
       isSplit && checkbox("Remove the shares and use all versions", clear, (checked) => (clear = checked))),
     check() {
+      if (stored() !== shown) return "The shares have been changed since this dialog opened. Cancel, and look at the new ones.";
       if (clear) return undefined;
       const wrong = rows.find(({ entered }) => !/^\s*\d{0,3}\s*$/.test(entered));
       if (wrong) return `The share of ${wrong.version} is "${wrong.entered}". Enter a whole number from 0 to 100.`;
@@ -46,7 +50,7 @@ export function changeShares(service, versions) {
       const kept = rows.filter(({ entered }) => rows.length <= VERSIONS_MAX || Number(entered) > 0);
       const change = clear ? { clearTraffic: true } : { traffic: Object.fromEntries(kept.map(({ version, entered }) => [version, Number(entered)])) };
       const { settingsRevision } = await call(path`services/${service}/settings`, { method: "PATCH", body: { ...change, ...cause } });
-      const wait = { settingsRevision, deadlineMs: APPLY_DEADLINE_MS, by: cause.by };
+      const wait = { settingsRevision, deadlineMs: APPLY_DEADLINE_MS, ...cause };
       /** @type {BarrierResult | undefined} */
       const applied = await call("settings/wait", { method: "POST", body: wait }).catch(() => undefined);
       const saved = ["The traffic shares of ", text(service), clear ? " were removed." : " were changed."];

@@ -2,7 +2,7 @@
 
 /** @import { Instance, Status } from "./types.js" */
 import { compareNames } from "../format.js";
-import { stateOf, warns } from "./health.js";
+import { stateOf } from "./health.js";
 
 /** @typedef {Record<Status | "UNHEALTHY" | "total", number>} Counts */
 
@@ -14,8 +14,6 @@ export class Group {
   /** @type {Instance[]} */
   instances = [];
   counts = noInstances();
-  /** The number of instances that are up with a check that warns. */
-  warnings = 0;
   /** @type {Map<string, Counts>} */
   versions = new Map();
 
@@ -47,7 +45,6 @@ export class Group {
    * @param {number} change
    */
   #count(instance, change) {
-    if (warns(instance)) this.warnings += change;
     const { version = "" } = instance;
     const ofVersion = this.versions.get(version) ?? noInstances();
     for (const counts of [this.counts, ofVersion]) {

@@ -2,7 +2,7 @@
 
 /** @import { Polled } from "./polls.js" */
 import { toNumber } from "../format.js";
-import { call, path } from "./api.js";
+import { path } from "./api.js";
 import { session } from "./session.js";
 
 /**
@@ -17,7 +17,7 @@ import { session } from "./session.js";
  *   id: string, service: string, fromVersion?: string, toVersion?: string, phase: string, share?: number, outcome?: string,
  *   awaitsPromotion?: boolean, reason?: string, judged?: boolean, undoes?: string, waitingFor?: string, holdLeftMs?: number,
  *   stages: Stage[], hosts?: Host[], notes?: string[], toStop?: string[], by?: string, why?: string, steps?: number[],
- *   restart?: boolean, unchanged?: boolean, workers?: boolean, output?: string, outputHost?: string,
+ *   restart?: boolean, unchanged?: boolean, workers?: boolean, output?: string, outputHost?: string, identity?: string,
  * }} Deploy
  */
 /** @typedef {{ service: string, currentVersion?: string, previousVersion?: string, deploys?: Deploy[] }} ServiceDeploys */
@@ -29,23 +29,6 @@ import { session } from "./session.js";
  */
 export const pollDeploys = (service) =>
   (service ? session.polls.get(path`deploys?service=${service}`, { everyMs: 500 }) : session.polls.get("deploys"));
-
-/**
- * Returns the deploy of `service` that waits for `promote` or `rollback`, if it has one.
- * @param {string} service
- */
-export function waitingDeploy(service) {
-  /** @type {Polled<Map<string, Deploy>>} */
-  const waiting = session.polls.get("waiting deploys", { everyMs: 2000, load: loadWaiting });
-  return waiting.data?.get(service);
-}
-
-async function loadWaiting() {
-  /** @type {DeployList} */
-  const { services = [] } = await call("deploys?limit=1");
-  const latest = services.flatMap(({ deploys = [] }) => deploys);
-  return new Map(latest.filter(({ awaitsPromotion }) => awaitsPromotion).map((deploy) => [deploy.service, deploy]));
-}
 
 /** @param {Deploy} deploy */
 export const isRunning = ({ phase }) => phase !== "DONE";

@@ -47,7 +47,4 @@ export const endsSession = (identity, owner) =>
   administersCluster(identity) || ((!owner || owner === identity.name) && Boolean(identity.grants?.some((grant) => grant.startsWith("kv-write"))));
 
 /** @param {Identity} identity */
-export const readsOnlyKeys = ({ grants = [] }) => grants.length > 0 && grants.every((grant) => grant.startsWith("kv-"));
-
-/** @param {Identity} identity */
 export const managesCertificates = (identity) => administersCluster(identity) || Boolean(identity.grants?.includes("certificates"));

@@ -6,6 +6,10 @@ import { ApiError, call } from "./api.js";
 
 /** The number of responses to keep, so that a view shows its last data while the node is unreachable. */
 const KEPT_MAX = 64;
+/** Data is old once its update is this late. */
+const LATE_MS = 3000;
+/** A view that is opened again gets this long for its first update, so that it does not flash a warning. */
+const RESPONSE_MS_MAX = 500;
 
 /**
  * @template T
@@ -13,9 +17,10 @@ const KEPT_MAX = 64;
  * @property {T | undefined} data The last successful response.
  * @property {number} at When `data` arrived, by the browser's clock.
  * @property {ApiError | undefined} error The failure of the last request.
+ * @property {boolean} isOld Whether `data` may be out of date, because its update has failed or is late.
  */
 
-/** @typedef {Polled<any> & { due: number, running: boolean, version: unknown }} Entry */
+/** @typedef {Polled<any> & { due: number, sentAt: number, running: boolean, version: unknown }} Entry */
 
 export class Polls {
   /** @type {Map<string, Entry>} In order of last use. */
@@ -29,7 +34,7 @@ export class Polls {
    * @returns {Polled<any>}
    */
   get(target, { everyMs = 1000, version, load = () => call(target) } = {}) {
-    const entry = this.#entries.get(target) ?? { data: undefined, at: 0, error: undefined, due: 0, running: false, version };
+    const entry = this.#entries.get(target) ?? { data: undefined, at: 0, error: undefined, isOld: false, due: 0, sentAt: 0, running: false, version };
     this.#entries.delete(target);
     this.#entries.set(target, entry);
     const [oldest] = this.#entries.keys();
@@ -38,6 +43,8 @@ export class Polls {
       entry.version = version;
       void this.#request(load, entry, everyMs);
     }
+    const isLate = entry.running && performance.now() - entry.sentAt > RESPONSE_MS_MAX && Date.now() - entry.at > everyMs + LATE_MS;
+    entry.isOld = entry.data !== undefined && (entry.error !== undefined || isLate);
     return entry;
   }
 
@@ -52,7 +59,7 @@ export class Polls {
    * @param {number} everyMs
    */
   async #request(load, entry, everyMs) {
-    entry.running = true;
+    Object.assign(entry, { running: true, sentAt: performance.now() });
     let waitMs = everyMs;
     try {
       Object.assign(entry, { data: await load(entry.data), at: Date.now(), error: undefined });

@@ -51,9 +51,8 @@ export class RotationIndex {
  * @param {string} [service]
  */
 export function rotation(service) {
-  const { data, error } = session.polls.get(service ? `rotation?${new URLSearchParams({ service })}` : "rotation");
-  // Old data stays only while the page as a whole is marked as old.
-  if (!data || (error && !session.watch.error)) return undefined;
+  const { data, isOld } = session.polls.get(service ? `rotation?${new URLSearchParams({ service })}` : "rotation");
+  if (!data || isOld) return undefined;
   if (!indexes.has(data)) indexes.set(data, new RotationIndex(data));
   return indexes.get(data);
 }

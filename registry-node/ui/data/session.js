@@ -4,7 +4,7 @@
 /** @import { Identity } from "./types.js" */
 import { redraw, redrawSoon } from "../redraw.js";
 import { ApiError, call, sleep, useToken } from "./api.js";
-import { readsOnlyKeys } from "./grants.js";
+import { readsServices } from "./grants.js";
 import { Polls } from "./polls.js";
 import { Settings } from "./settings.js";
 import { Watch } from "./watch.js";
@@ -47,7 +47,7 @@ class Session {
       }
     }
     redrawSoon();
-    if (this.phase === "active" && !readsOnlyKeys(this.identity)) await Promise.all([this.watch.run(signal), this.settings.run(signal)]);
+    if (this.phase === "active" && readsServices(this.identity)) await Promise.all([this.watch.run(signal), this.settings.run(signal)]);
   }
 
   pause() {

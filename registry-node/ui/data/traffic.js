@@ -33,8 +33,7 @@ export function pollTraffic(service) {
  * @returns {Map<string, ServiceTraffic>}
  */
 export function traffic(service) {
-  const { data, error } = pollTraffic(service);
-  // Old data stays only while the page as a whole is marked as old.
-  const services = error && !session.watch.error ? [] : (data?.services ?? []);
+  const { data, isOld } = pollTraffic(service);
+  const services = isOld ? [] : (data?.services ?? []);
   return new Map(services.map((entry) => [entry.service, entry]));
 }

@@ -74,7 +74,7 @@
 /**
  * @typedef {{
  *   service?: string, source: string, name: string, action?: string, definition?: string, urls?: string[],
- *   balancers?: RouteState[],
+ *   balancers?: RouteState[], state?: string, problem?: { message: string },
  * }} RouteEntry
  */
 /** @typedef {{ routes?: RouteEntry[], nextPageToken?: string, warnings?: string[] }} RouteList */

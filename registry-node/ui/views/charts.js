@@ -112,9 +112,9 @@ function chart({ title, least, format, value }, lines, steps, period) {
   const series = lines.map((line) => steps.map((at) => value(line, at, period)));
   const peaks = series.map((values) => Math.max(0, ...values.map((number) => number ?? 0)));
   const top = roundUp(Math.max(least, ...peaks));
-  /** @type {(values: (number | undefined)[]) => string} A point without neighbours becomes a dot. */
-  const path = (values) => values.map((number, index) => {
-    if (number === undefined) return "";
+  /** @type {(values: (number | undefined)[], asDots: boolean) => string} The dots are the points without neighbours. */
+  const path = (values, asDots) => values.map((number, index) => {
+    if (number === undefined || asDots !== (values[index - 1] === undefined && values[index + 1] === undefined)) return "";
     const x = (Math.min(steps[index] + step / 2, to) - from) / Math.max(1, to - from);
     const place = `${(x * 100).toFixed(2)} ${(100 - (number / top) * 100).toFixed(2)}`;
     return values[index - 1] === undefined ? `M${place}h0` : `L${place}`;
@@ -125,7 +125,9 @@ function chart({ title, least, format, value }, lines, steps, period) {
     h("div", { class: "scale num", "aria-hidden": "true" }, [top, top / 2, 0].map((tick) => h("span", {}, format(tick)))),
     h("svg", { viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": description },
       h("path", { class: "grid", d: "M0 0H100M0 50H100M0 100H100" }),
-      series.map((values, index) => h("path", { class: `line-${index}`, d: path(values) }))),
+      series.map((values, index) => h("g", { class: `line-${index}` },
+        h("path", { d: path(values, false) }),
+        h("path", { class: "dots", d: path(values, true) })))),
     h("div", { class: "axis num" }, h("span", {}, time(from)), h("span", {}, time(to))));
 }
 

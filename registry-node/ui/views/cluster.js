@@ -30,7 +30,7 @@ export function clusterPage() {
     silent && node.member.id === header.nodeId ? { member: node.member, error: "does not respond to this page" } : node);
   const hosts = pollHosts();
   const stopped = hosts.data?.length ? pollStoppedBalancers().data : [];
-  const balancers = roster.data && withStopped(roster.data.participants ?? [], stopped ?? []);
+  const balancers = roster.data && !roster.isOld ? withStopped(roster.data.participants ?? [], stopped ?? []) : undefined;
   const tables = () => {
     if (hosts.data?.length) return hostsCards(hosts.data, { nodes, header, silent }, stopped && balancers, [cluster, roster, hosts]);
     // Only a cluster with a leader can list its hosts, and the nodes matter most when it has none.

@@ -39,12 +39,12 @@ export function deployPage(service, id) {
     return messagePage("No such deploy", h("b", {}, text(service)), id === null ? " has had no deploy" : " no longer remembers this deploy",
       ". Start one with ", code("registryctl deploy SERVICE VERSION"), ", or see all ", back, ".");
   }
-  const { fromVersion = "", toVersion = "", by, why, restart, workers } = deploy;
+  const { fromVersion = "", toVersion = "", by, why, identity, restart, workers } = deploy;
   const title = `${service} ${toVersion}`;
   const facts = joined(
     [`deploy ${deploy.id} of `, link("services", service)],
     !restart && fromVersion && ["from ", text(fromVersion)],
-    ["started ", clock(beganAt(deploy)), by && [" by ", text(by)]],
+    ["started ", clock(beganAt(deploy)), by && [" by ", text(by)], identity && [" with the token ", text(identity)]],
     why && h("q", {}, text(why)),
     currentVersion && ["the recorded version is ", text(currentVersion)]);
   const end = endedAt(deploy);
@@ -52,7 +52,7 @@ export function deployPage(service, id) {
   return {
     title,
     content: [
-      heading(title, { trail: [back], state: deployState(deploy), facts, actions: deploy === deploys[0] && actions(deploy) }),
+      heading(title, { trail: [back], state: deployState(deploy), facts, actions: deploy === deploys[0] && actions(deploys) }),
       card("Result", null, whenLoaded(polled, () => result(deploy))),
       output(deploy),
       deploy.stages.length > 1 || isRunning(deploy)
@@ -63,8 +63,13 @@ export function deployPage(service, id) {
   };
 }
 
-/** @param {Deploy} deploy The latest deploy of its service. */
-function actions(deploy) {
+/**
+ * A rollback looks past the restarts that have ended, as `registryctl rollback` does.
+ * @param {Deploy[]} deploys Those of one service, the latest first.
+ */
+function actions(deploys) {
+  const deploy = deploys.find((one) => !one.restart || isRunning(one) || one.undoes);
+  if (!deploy) return undefined;
   const { service, outcome, undoes, fromVersion, restart } = deploy;
   const canReturn = !isRunning(deploy) && outcome === "PROMOTED" && !undoes && fromVersion;
   return !restart && allows(session.identity, "deploy", service) && [

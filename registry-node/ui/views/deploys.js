@@ -16,8 +16,8 @@ export function deploysPage() {
   const all = (polled.data?.services ?? []).flatMap(({ deploys = [] }) => deploys);
   const terms = searchTerms();
   const found = all
-    .filter(({ service, fromVersion, toVersion, by, why }) =>
-      terms.every((term) => [service, fromVersion, toVersion, by, why].join(" ").toLowerCase().includes(term)))
+    .filter(({ service, fromVersion, toVersion, by, identity, why, reason, notes }) =>
+      terms.every((term) => [service, fromVersion, toVersion, by, identity, why, reason, notes].join(" ").toLowerCase().includes(term)))
     .sort((a, b) => Number(isRunning(b)) - Number(isRunning(a)) || beganAt(b) - beganAt(a));
   const { shown, chips } = filtered(found, {
     running: isRunning,
@@ -50,7 +50,7 @@ export function deploysTable(deploys) {
     ] },
     { title: "State", cell: deployState },
     { title: "Result", kind: "wide", cell: verdict },
-    { title: "Started", cell: (deploy) => [clock(beganAt(deploy)), deploy.by && note("by ", text(deploy.by))] },
+    { title: "Started", cell: (deploy) => [clock(beganAt(deploy)), deploy.by && note("by ", text(deploy.by), deploy.identity && [" with the token ", text(deploy.identity)])] },
   ]);
 }
 

@@ -10,6 +10,7 @@
 import { pollBackups } from "../data/backups.js";
 import { pollFloatingAddresses } from "../data/floating.js";
 import { readsAllServices } from "../data/grants.js";
+import { pollHosts } from "../data/hosts.js";
 import { pollPauses } from "../data/pauses.js";
 import { session } from "../data/session.js";
 import { h } from "../dom.js";
@@ -47,13 +48,14 @@ const runsBalancer = (host, { name }) => name === host.name && hasBalancer(host)
 /**
  * @param {Host} host
  * @param {Drain | undefined} drain Undefined also if the token may not read it.
+ * @param {boolean} isOld Whether the leader has stopped reporting the states.
  */
-function hostState({ state, silent }, drain) {
+function hostState({ state, silent }, drain, isOld) {
   if (state === "OFF") return [pill("warn", "off"), " ", drainedState(drain)];
   if (drain || state === "DRAINED") return drainedState(drain);
   if (state === "DOWN") return pill("bad", "down");
   if (state === "DEGRADED") return [pill("warn", "degraded"), note("no report from ", text(silent))];
-  return state === "UP" ? pill("good", "up") : dim("unknown");
+  return state === "UP" && !isOld ? pill("good", "up") : dim("unknown");
 }
 
 /**
@@ -79,7 +81,7 @@ export function hostsCards(hosts, cluster, balancers, sources) {
       const node = nodeOf(host);
       return [text(host.name), node && ownNodeTag(node, cluster.header), note(text(host.address)), note(text(host.roles?.join(", ")))];
     } },
-    { title: "State", cell: (host) => hostState(host, drains?.get(host.name)) },
+    { title: "State", cell: (host) => hostState(host, drains?.get(host.name), pollHosts().isOld) },
     { title: "Node", cell(host) {
       const node = nodeOf(host);
       if (node) return nodeState(node, cluster.silent);
@@ -106,13 +108,14 @@ export function hostsCards(hosts, cluster, balancers, sources) {
     } },
   ];
 
-  const { at = 0, error } = [...sources, backups, pauses, floating].find((polled) => polled?.data && polled.error) ?? {};
+  const old = [...sources, backups, pauses, floating].filter((polled) => polled !== undefined).filter((polled) => polled.isOld);
+  const { at = 0, error, isOld = false } = old.toSorted((a, b) => a.at - b.at).at(0) ?? {};
   const sorted = hosts.toSorted((a, b) => compareNames(a.name, b.name));
   const otherNodes = cluster.nodes.filter((node) => !hosts.some((host) => runsNode(host, node)));
   const otherBalancers = (balancers ?? []).filter((balancer) => !hosts.some((host) => runsBalancer(host, balancer)));
   return [
     card("Hosts", null,
-      whenLoaded({ data: sorted, at, error }, () => paged(sorted, "host", (page) =>
+      whenLoaded({ data: sorted, at, error, isOld }, () => paged(sorted, "host", (page) =>
         h("div", { key: "hosts", class: "hosts" }, table(page, ({ name }) => name, columns.filter((column) => column !== false))))),
       !seesAll && empty("To see floating addresses and the reasons for drains, sign in with a token that has the grant ", code("read"), " for all services.")),
     otherNodes.length > 0 && card("Nodes without a host", null, nodesTable(otherNodes, cluster)),

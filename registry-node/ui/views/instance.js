@@ -9,6 +9,7 @@ import { instanceActions } from "../actions/instance.js";
 import { path } from "../data/api.js";
 import { foreign, ownMetadata } from "../data/health.js";
 import { session } from "../data/session.js";
+import { problemOf } from "../data/states.js";
 import { h } from "../dom.js";
 import { compareNames, integer, preciseDuration, toNumber } from "../format.js";
 import { href } from "../router.js";
@@ -34,14 +35,15 @@ export function instancePage(catalog, id) {
     return { title: id, content: [heading(id, { trail: [services], state: pill("calm", "not registered"), facts }), historyCard(id, undefined)] };
   }
   const { by, why, atMs } = instance.changed ?? {};
+  const problem = instance.status === "UP" && problemOf(instance);
   return {
     title: id,
     content: [
       heading(id, {
         trail: [services, link("services", instance.service)],
-        state: statusPill(instance),
+        state: problem ? statePill(problem.state) : statusPill(instance),
         actions: instanceActions(instance),
-        facts: joined(["last changed ", clock(toNumber(atMs))], by && ["by ", text(by)], why && h("q", {}, text(why))),
+        facts: joined(problem && text(problem.message), ["last changed ", clock(toNumber(atMs))], by && ["by ", text(by)], why && h("q", {}, text(why))),
       }),
       drainBanner(instance),
       h("div", { key: "columns", class: "columns" },

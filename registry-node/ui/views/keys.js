@@ -181,5 +181,5 @@ function waitersCell({ waiters = 0, waiterNames = [] }) {
 function actionButton({ key, holder }) {
   if (!(holder ? endsSession(session.identity, holder.owner) : administersCluster(session.identity))) return undefined;
   const label = holder ? "End session" : "End delay";
-  return h("button", { key: label, type: "button", "aria-label": `${label}: ${key}`, onclick: () => (holder ? endSession(holder) : endDelay(key)) }, label);
+  return h("button", { key: label, type: "button", "aria-label": `${label}: ${key}`, onclick: () => (holder ? endSession(holder, key) : endDelay(key)) }, label);
 }

@@ -59,7 +59,8 @@ export function nodeState(node, silent) {
 }
 
 /** @param {Nodes} cluster */
-export const offersTransfer = ({ nodes }) => administersCluster(session.identity) && nodes.length > 1;
+export const offersTransfer = ({ nodes, silent }) =>
+  administersCluster(session.identity) && nodes.length > 1 && !silent && nodes.some(({ status }) => status?.role === "LEADER" && status.ready);
 
 /** @param {ClusterNode} node */
 export function makeLeaderButton({ member, status }) {

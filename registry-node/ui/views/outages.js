@@ -1,37 +1,38 @@
-// The banners above every view, for hosts that are down, floating addresses without a single holder, and routes that nothing serves.
+// The banners above every view, for hosts that are down, floating addresses without a single holder, and failing services.
 
-/** @import { UnservedRoutes } from "../data/availability.js" */
 /** @import { FloatingAddress } from "../data/floating.js" */
-/** @import { Polled } from "../data/polls.js" */
-import { pollUnservedRoutes } from "../data/availability.js";
+/** @import { ServiceState } from "../data/states.js" */
 import { pollFloatingAddresses } from "../data/floating.js";
 import { monitorsCluster, readsAllServices, readsServices } from "../data/grants.js";
 import { pollHosts } from "../data/hosts.js";
 import { session } from "../data/session.js";
+import { pollStates } from "../data/states.js";
 import { h } from "../dom.js";
-import { plural } from "../format.js";
+import { duration, plural } from "../format.js";
 import { href } from "../router.js";
 import { code, link, text } from "./parts.js";
 
 const SERVICES_SHOWN = 3;
 const HOSTS_SHOWN = 5;
 
+/** Trouble stays visible while there is no news, with its age. */
 export function outageBanners() {
-  const addresses = readsAllServices(session.identity) ? current(pollFloatingAddresses()).filter(({ isFailing }) => isFailing) : [];
-  const services = readsServices(session.identity) ? current(pollUnservedRoutes()) : [];
-  const hosts = current(pollHosts()).filter(({ state }) => state === "DOWN").map(({ name }) => name);
-  return hosts.length + addresses.length + services.length > 0 && h("section", { key: "outages", class: "outages", "aria-label": "Outages" },
+  const floating = readsAllServices(session.identity) ? pollFloatingAddresses() : undefined;
+  const states = readsServices(session.identity) ? pollStates() : undefined;
+  const known = pollHosts();
+  const hosts = (known.data ?? []).filter(({ state }) => state === "DOWN").map(({ name }) => name);
+  const failing = [...(states?.data?.values() ?? [])].filter(({ state, alertsOff }) => state === "FAILING" && !alertsOff);
+  const { true: unbalanced, false: services } = Object.groupBy(failing, ({ problems }) => String(problems?.[0].cause === "NO_BALANCER"));
+  const banners = [
     hosts.length > 0 && hostsBanner(hosts),
-    addresses.map(addressBanner),
-    services.length > 0 && routesBanner(services));
+    ...(floating?.data ?? []).filter(({ isFailing }) => isFailing).map(addressBanner),
+    unbalanced && h("p", { key: "balancers", class: "banner bad" }, h("b", {}, "No balancer is connected, so no request is served."), advice()),
+    services && servicesBanner(services),
+  ].filter(Boolean);
+  const oldest = Math.min(...[known, floating, states].map((polled) => (polled?.isOld ? polled.at : Infinity)));
+  return banners.length > 0 && h("section", { key: "outages", class: "outages", "aria-label": "Outages" }, banners,
+    oldest < Infinity && h("p", { key: "age", class: "stale" }, `This is the last known state, from ${duration(Date.now() - oldest)} ago.`));
 }
-
-/**
- * Old data stays only while the page as a whole is marked as old.
- * @template T
- * @param {Polled<T[]>} polled
- */
-const current = ({ data = [], error }) => (error && !session.watch.error ? [] : data);
 
 const advice = () =>
   monitorsCluster(session.identity) && [" See the ", h("a", { href: href("cluster") }, "hosts"), ", or run ", code("registryctl doctor"), "."];
@@ -56,12 +57,12 @@ function addressBanner({ address, holders, candidates }) {
     advice());
 }
 
-/** @param {UnservedRoutes[]} services */
-function routesBanner(services) {
+/** @param {ServiceState[]} services */
+function servicesBanner(services) {
   const more = services.length - SERVICES_SHOWN;
-  return h("div", { key: "routes", class: "banner bad" },
-    services.slice(0, SERVICES_SHOWN).map(({ service, count = 1, problem }) => h("p", { key: service },
-      h("b", {}, `Nothing serves ${count === 1 ? "a route" : plural(count, "route")} of `, link("services", service), ":"), " ", text(problem), ".")),
+  return h("div", { key: "services", class: "banner bad" },
+    services.slice(0, SERVICES_SHOWN).map(({ service, problems }) => h("p", { key: service },
+      h("b", {}, link("services", service), " is failing:"), " ", text(problems?.[0].message), ".")),
     more > 0 && h("p", {}, h("a", { href: `${href("services")}?${new URLSearchParams({ state: "needs attention" })}` },
-      plural(more, "more service")), more === 1 ? " has" : " have", " such a route."));
+      plural(more, "more service")), more === 1 ? " is" : " are", " failing."));
 }

@@ -24,22 +24,24 @@ export function outputCard(service, placements) {
   const host = hosts.find((one) => one === wanted) ?? placements.find(({ problem }) => problem)?.host ?? hosts[0];
   // The view must not move to another host while someone reads it.
   if (host !== wanted && hosts.length > 1) queueMicrotask(() => setQuery({ host }));
+  const isInstalled = placements.some((placement) => placement.host === host && placement.installed);
   const tools = [
     h("span", { class: "dim hint push" }, `the last ${LINES_MAX} lines on`, hosts.length === 1 && [" ", text(host)]),
     hosts.length > 1 && h("select", { "aria-label": "Host of the output", value: host, onchange: (event) => setQuery({ host: event.target.value }) },
       hosts.map((value) => h("option", { key: value, value }, value))),
   ];
-  return card("Output", tools, whenLoaded(pollOutput(service, host), (output) => linesOf(service, output)));
+  return card("Output", tools, whenLoaded(pollOutput(service, host), (output) => linesOf(service, output, isInstalled)));
 }
 
 /**
  * @param {string} service
  * @param {Output} output
+ * @param {boolean} isInstalled
  */
-function linesOf(service, { lines, responded }) {
+function linesOf(service, { lines, responded }, isInstalled) {
   return [
-    !responded && h("p", { key: "silent", class: "stale" }, "The supervisor on this host does not respond. An installed service also has its output in ",
-      code(`journalctl -u ${shellWord(`flux-run@${service}`)}`), " on the host."),
+    !responded && h("p", { key: "silent", class: "stale" }, "The supervisor on this host does not respond.",
+      isInstalled && [" The output is also in ", code(`journalctl -u ${shellWord(`flux-run@${service}`)}`), " on the host."]),
     lines.length === 0
       ? responded && empty("The copies on this host have printed nothing.")
       : h("div", { key: "lines", class: "body" },

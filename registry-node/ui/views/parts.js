@@ -5,7 +5,6 @@
 /** @import { Polled } from "../data/polls.js" */
 /** @import { Instance } from "../data/types.js" */
 import { stateOf, warns } from "../data/health.js";
-import { session } from "../data/session.js";
 import { h } from "../dom.js";
 import { duration, time, words } from "../format.js";
 import { href } from "../router.js";
@@ -15,9 +14,10 @@ import { href } from "../router.js";
 
 /** @type {Record<string, Tone | undefined>} The colours of the API's states. The others are calm. */
 const TONES = {
-  UP: "good", IN_ROTATION: "good", CONFIRMED: "good", CONNECTED: "good", LEADER: "good", SERVED: "good",
+  UP: "good", IN_ROTATION: "good", CONFIRMED: "good", CONNECTED: "good", LEADER: "good", SERVED: "good", OK: "good",
   DRAINING: "warn", IN_USE: "warn", UNREACHABLE: "warn", UNKNOWN: "warn", CANDIDATE: "warn",
-  UNHEALTHY: "bad", NOT_READY: "bad", LOST: "bad", TIMED_OUT: "bad", BUDGET_NOT_MET: "bad", FAILED: "bad",
+  WARNING: "warn", PAUSED: "warn", STOPPED: "warn", DEGRADED: "warn",
+  UNHEALTHY: "bad", NOT_READY: "bad", LOST: "bad", TIMED_OUT: "bad", BUDGET_NOT_MET: "bad", FAILED: "bad", FAILING: "bad",
   PENDING: "busy", WAITING: "busy", WAITING_FOR_BUDGET: "busy",
 };
 
@@ -136,16 +136,15 @@ export function explain({ code: errorCode, message }) {
 }
 
 /**
- * Shows polled data, its age if the last request failed, or the reason why there is none.
+ * Shows polled data, its age if it is old, or the reason why there is none.
  * @template T
  * @param {Polled<T>} polled
  * @param {(data: T) => Child} show
  * @returns {Child}
  */
-export function whenLoaded({ data, at, error }, show) {
+export function whenLoaded({ data, at, error, isOld }, show) {
   if (!data) return empty(error ? [explain(error), error.status !== 403 && " Retrying."] : "Loading…");
-  const stale = error && !session.watch.error;
-  return [stale && h("p", { key: "stale", class: "stale" }, `${explain(error)} This data is ${duration(Date.now() - at)} old.`), show(data)];
+  return [isOld && h("p", { key: "stale", class: "stale" }, error && `${explain(error)} `, `This data is ${duration(Date.now() - at)} old.`), show(data)];
 }
 
 /**

@@ -5,7 +5,7 @@
 import { areWorkers } from "../data/availability.js";
 import { addressOf, isDrainedWithHost } from "../data/pauses.js";
 import { h } from "../dom.js";
-import { integer, plural } from "../format.js";
+import { compareNames, integer, plural } from "../format.js";
 import { drainedState, hostAt } from "./drains.js";
 import { card, empty, joined, note, pill, table, text } from "./parts.js";
 
@@ -36,10 +36,20 @@ export function placementsCard(placements, instances) {
         if (!drain && !drained.has(host)) return stateOf(placement);
         return [drainedState(drain), (problem || unreported) && h("div", {}, stateOf(placement))];
       } },
-      { title: "Version", cell: ({ version }) => (version ? text(version) : "–") },
+      { title: "Version", cell: (placement) => text(versionsOn(placement, instances) || "–") },
       { title: "Ready", kind: "n", cell: ({ ready, copies, unreported }) => h("span", { class: "figure" }, `${unreported ? "?" : integer(ready)} of ${integer(copies)}`) },
     ]),
     rows.length > HOSTS_SHOWN && empty(`${plural(rows.length - HOSTS_SHOWN, "more host is", "more hosts are")} not shown.`));
+}
+
+/**
+ * A host has two versions during a deploy.
+ * @param {Placement} placement
+ * @param {Instance[]} instances
+ */
+function versionsOn({ host, version }, instances) {
+  const running = instances.filter((instance) => addressOf(instance) === host).map((instance) => instance.version);
+  return [...new Set([version, ...running])].filter((one) => one !== undefined).sort(compareNames).join(", ");
 }
 
 /** @param {Placement} placement */

@@ -8,7 +8,7 @@ import { session } from "../data/session.js";
 import { h } from "../dom.js";
 import { href } from "../router.js";
 import { filtered, paged, searchBox, searchTerms } from "./list.js";
-import { card, code, empty, heading, link, note, statePill, table, text, whenLoaded } from "./parts.js";
+import { card, code, empty, heading, link, note, pill, statePill, table, text, whenLoaded } from "./parts.js";
 
 const EVERY_MS = 2000;
 /** The number of routes on a service's page, and of addresses or balancers in a cell. */
@@ -64,8 +64,8 @@ export function serviceRoutesCard(service, polled) {
 }
 
 /** @param {RouteEntry} route */
-function isServed({ balancers = [] }) {
-  return balancers.some(({ state }) => state === "SERVED") && balancers.every(({ state }) => state === "SERVED" || state === "OFF");
+function isServed({ state }) {
+  return state === "OK";
 }
 
 /** @param {string[]} warnings */
@@ -84,6 +84,7 @@ function routesTable(routes, withService) {
     { title: "Route", kind: "id", cell: nameOf },
     ...(withService ? [owner] : []),
     { title: "Source", cell: ({ source }) => text(source) },
+    { title: "State", kind: "wide", cell: ({ state = "UNKNOWN", problem }) => [statePill(state), problem && note(text(problem.message))] },
     { title: "At the balancers", kind: "wide", cell: ({ balancers = [] }) => statesOf(balancers) },
   ]);
 }
@@ -114,6 +115,6 @@ function statesOf(balancers) {
   return [...groups.values()].map((group) => {
     const [{ state, reason }] = group;
     const names = group.length > SHOWN ? `${group.length} balancers` : group.map(({ name }) => name).join(", ");
-    return h("div", {}, statePill(state), " ", text(names), reason && note(text(reason)));
+    return h("div", {}, state === "SERVED" ? pill("calm", "loaded") : statePill(state), " ", text(names), reason && note(text(reason)));
   });
 }

@@ -4,22 +4,22 @@
 /** @import { Page } from "./parts.js" */
 import { restart } from "../actions/deploy.js";
 import { changeShares } from "../actions/traffic.js";
-import { areWorkers, pollAvailability } from "../data/availability.js";
+import { areWorkers, pollPlacements } from "../data/availability.js";
 import { Group } from "../data/catalog.js";
 import { allows } from "../data/grants.js";
-import { rotation } from "../data/rotation.js";
 import { session } from "../data/session.js";
-import { traffic } from "../data/traffic.js";
+import { pollStates, stateIn } from "../data/states.js";
 import { h } from "../dom.js";
 import { integer, plural } from "../format.js";
 import { href } from "../router.js";
 import { trafficCharts } from "./charts.js";
 import { instancesCard } from "./instances.js";
 import { outputCard } from "./output.js";
-import { button, card, empty, explain, heading, joined, messagePage, note, pill, table, text, whenLoaded } from "./parts.js";
+import { button, card, empty, explain, heading, joined, messagePage, note, statePill, table, text, whenLoaded } from "./parts.js";
 import { copiesReady, placementsCard } from "./placements.js";
+import { problemsCard } from "./problems.js";
 import { routesOf, serviceRoutesCard } from "./routes.js";
-import { runningDeploy, serviceState, versionsOf } from "./summary.js";
+import { runningDeploy, versionsOf } from "./summary.js";
 
 const VERSIONS_SHOWN = 50;
 
@@ -32,18 +32,18 @@ export function servicePage(catalog, name) {
   const settings = session.settings.byService.get(name);
   const back = h("a", { href: href("services") }, "Services");
   const routes = routesOf(name);
-  const expected = pollAvailability(name);
-  const availability = expected.data?.get(name);
-  if (!catalog.services.has(name) && !availability && !routes.data?.routes && !settings) {
+  const expected = pollPlacements(name);
+  const placements = expected.data?.get(name) ?? [];
+  const states = pollStates(name);
+  const hasProblem = Boolean(states.data?.get(name)?.problems);
+  if (!catalog.services.has(name) && placements.length === 0 && !hasProblem && !routes.data?.routes && !settings) {
     return messagePage("No such service", "No instance of ", h("b", {}, text(name)), " is registered",
       session.identity.authenticationEnabled && ", or your token may not read it", ". This page updates when one registers. See all ", back, ".");
   }
   const group = catalog.services.get(name) ?? new Group();
-  const state = serviceState(name, group, rotation(name), traffic(name).get(name), availability);
-  const placements = availability?.placements ?? [];
+  const state = stateIn(states, name);
   const isWorker = areWorkers(placements) && group.counts.total === 0;
   const facts = joined(
-    state.reason,
     isWorker ? copiesReady(placements) : `${integer(group.counts.UP)} of ${plural(group.counts.total, "instance")} up`,
     settings?.internal ? "internal" : "",
     settings?.tcpPort ? `TCP port ${settings.tcpPort}` : "",
@@ -57,7 +57,8 @@ export function servicePage(catalog, name) {
   return {
     title: name,
     content: [
-      heading(name, { trail: [back], state: pill(state.tone, state.label), facts, actions }),
+      heading(name, { trail: [back], state: statePill(state.state), facts, actions }),
+      problemsCard(state),
       placements.length > 0 && [whenLoaded(expected, () => placementsCard(placements, group.instances)), outputCard(name, placements)],
       serviceRoutesCard(name, routes),
       !isWorker && card("Requests", h("span", { class: "dim hint push" }, "at all balancers, for up to 15 minutes"), trafficCharts(name)),

@@ -3,21 +3,26 @@
 /** @import { Child } from "../dom.js" */
 /** @import { Placement } from "../data/availability.js" */
 /** @import { Catalog, Counts } from "../data/catalog.js" */
+/** @import { Polled } from "../data/polls.js" */
 /** @import { Participant } from "../data/types.js" */
 /** @import { Page } from "./parts.js" */
-import { areWorkers, pollAvailability } from "../data/availability.js";
+import { areWorkers, pollPlacements } from "../data/availability.js";
 import { Group, matches } from "../data/catalog.js";
+import { pollStoppedBalancers } from "../data/hosts.js";
 import { rotation } from "../data/rotation.js";
 import { session } from "../data/session.js";
+import { pollStates, stateIn } from "../data/states.js";
 import { traffic } from "../data/traffic.js";
 import { h } from "../dom.js";
 import { compareNames, integer, plural, shellWord, words } from "../format.js";
+import { withStopped } from "./balancers.js";
 import { changeLog } from "./changes.js";
 import { figures } from "./charts.js";
 import { filtered, paged, searchBox, searchTerms } from "./list.js";
-import { card, empty, heading, link, note, pill, table, text, tiles } from "./parts.js";
+import { card, empty, heading, link, note, statePill, table, text, tiles } from "./parts.js";
 import { copiesReady } from "./placements.js";
-import { runningDeploy, serviceState, versionsOf } from "./summary.js";
+import { firstProblem, needsAttention } from "./problems.js";
+import { runningDeploy, versionsOf } from "./summary.js";
 
 const VERSIONS_SHOWN = 4;
 
@@ -28,30 +33,31 @@ const VERSIONS_SHOWN = 4;
 export function servicesPage(catalog) {
   const balancers = rotation();
   const counted = traffic();
-  const expected = pollAvailability();
-  const names = new Set([...catalog.services.keys(), ...session.settings.byService.keys(), ...(expected.data?.keys() ?? [])]);
-  const services = [...names].map((name) => {
-    const group = catalog.services.get(name) ?? new Group();
-    const availability = expected.data?.get(name);
-    const state = serviceState(name, group, balancers, counted.get(name), availability);
-    const internal = Boolean(session.settings.byService.get(name)?.internal);
-    return { name, group, state, internal, summary: counted.get(name)?.summary, placements: availability?.placements ?? [] };
-  });
-  /** @type {(service: typeof services[0]) => boolean} */
-  const needsAttention = ({ state }) => state.tone === "warn" || state.tone === "bad";
+  const placed = pollPlacements().data;
+  const states = pollStates();
+  const names = new Set([...catalog.services.keys(), ...session.settings.byService.keys(), ...(states.data?.keys() ?? [])]);
+  const services = [...names].map((name) => ({
+    name,
+    group: catalog.services.get(name) ?? new Group(),
+    state: stateIn(states, name),
+    internal: Boolean(session.settings.byService.get(name)?.internal),
+    summary: counted.get(name)?.summary,
+    placements: placed?.get(name) ?? [],
+  }));
   const terms = searchTerms();
   const found = services.filter(({ name, group }) =>
     terms.every((term) => name.toLowerCase().includes(term)) || group.instances.some((instance) => matches(instance, terms)));
   const { shown, chips } = filtered(found.sort((a, b) => compareNames(a.name, b.name)), {
-    "needs attention": needsAttention,
+    "needs attention": ({ state }) => needsAttention(state),
     internal: ({ internal }) => internal,
     draining: ({ group }) => group.counts.DRAINING > 0,
     maintenance: ({ group }) => group.counts.MAINTENANCE > 0,
   });
   const { counts } = catalog.all;
-  const troubled = services.filter(needsAttention).length;
+  const troubled = services.filter(({ state }) => needsAttention(state)).length;
   const notReady = services.reduce((sum, { name }) => sum + (balancers?.service(name).notReady.length ?? 0), counts.UNHEALTHY);
-  const calm = expected.data && !expected.error ? "none needs attention" : "copies not checked";
+  const unknown = services.filter(({ state }) => state.state === "UNKNOWN").length;
+  const calm = unknown > 0 ? `${integer(unknown)} unknown` : "none needs attention";
   const { changes } = session.watch;
   return {
     title: "Services",
@@ -70,7 +76,7 @@ export function servicesPage(catalog) {
         : card("All services", [chips, searchBox("Search services and instances")], paged(shown, "service", (page) =>
           table(page, ({ name }) => name, [
             { title: "Service", kind: "id", cell: ({ name, internal }) => [link("services", name), internal && [" ", h("span", { class: "tag" }, "internal")]] },
-            { title: "State", kind: "wide", cell: ({ state }) => [pill(state.tone, state.label), state.reason && note(state.reason)] },
+            { title: "State", kind: "wide", cell: ({ state }) => [statePill(state.state), firstProblem(state) && note(firstProblem(state))] },
             { title: "Requests", kind: "wide", cell: ({ summary }) => (summary?.attempts ? h("span", { class: "num" }, figures(summary)) : h("span", { class: "dim" }, "no requests")) },
             { title: "Instances", kind: "wide", cell: ({ group, placements }) => (areWorkers(placements)
               ? h("span", { class: "num" }, copiesReady(placements))
@@ -91,12 +97,12 @@ function deployNote(service) {
 }
 
 function balancersTile() {
-  /** @type {{ participants?: Participant[] } | undefined} */
-  const data = session.polls.get("balancers", { everyMs: 2000 }).data;
-  if (!data) return { label: "Balancers", value: "–", detail: "unknown" };
-  const { participants = [] } = data;
+  /** @type {Polled<{ participants?: Participant[] }>} */
+  const { data, isOld } = session.polls.get("balancers", { everyMs: 2000 });
+  if (!data || isOld) return { label: "Balancers", value: "–", detail: "unknown" };
+  const participants = withStopped(data.participants ?? [], pollStoppedBalancers().data ?? []);
   const silent = participants.filter(({ state }) => state !== "CONNECTED").length;
-  const detail = silent > 0 ? h("span", { class: "is-warn" }, `${integer(silent)} not responding`) : "all connected";
+  const detail = silent > 0 ? h("span", { class: "is-warn" }, `${integer(silent)} not connected`) : "all connected";
   return { label: "Balancers", value: integer(participants.length), detail: participants.length > 0 ? detail : "none has joined" };
 }
 

@@ -4,7 +4,7 @@
 /** @import { Member } from "../data/types.js" */
 /** @import { Route } from "../router.js" */
 /** @import { Page, Tone } from "./parts.js" */
-import { managesCertificates, monitorsCluster, readsKeys, readsOnlyKeys } from "../data/grants.js";
+import { managesCertificates, monitorsCluster, readsKeys, readsServices } from "../data/grants.js";
 import { session, signIn } from "../data/session.js";
 import { h } from "../dom.js";
 import { duration, integer, nodeName, time, toNumber } from "../format.js";
@@ -24,7 +24,7 @@ const LEADER_SILENCE_MS = 2000;
  */
 export function shell(route, page) {
   const active = session.phase === "active";
-  const hasCatalog = !readsOnlyKeys(session.identity);
+  const hasCatalog = readsServices(session.identity);
   const { tone, label, problem } = connection();
   const { header } = session.watch;
   /** @type {Member[]} */
@@ -32,7 +32,7 @@ export function shell(route, page) {
   const own = members.find(({ id }) => id === header?.nodeId);
   const sections = Object.entries(SECTIONS).filter(([section]) => section !== "cluster" || monitorsCluster(session.identity))
     .filter(([section]) => section !== "certificates" || managesCertificates(session.identity))
-    .filter(([section]) => (section === "keys" ? readsKeys(session.identity) : hasCatalog));
+    .filter(([section]) => (section === "keys" ? readsKeys(session.identity) : hasCatalog || section === "certificates"));
   return [
     h("button", { type: "button", class: "skip", onclick: () => document.querySelector("h1")?.focus() }, "Skip to content"),
     h("header", { class: "top" }, h("div", { class: "wrap" },
@@ -74,7 +74,7 @@ function banner(tone, problem, others) {
     [index > 0 && ", ", h("a", { href: `${member.rest?.replace(/\/$/, "")}/ui/${location.hash}` }, text(nodeName(member)))]);
   return h("p", { class: `banner ${tone}` },
     h("b", {}, problem),
-    ` The data is from ${time(currentAt)}, ${duration(Date.now() - currentAt)} ago. Retrying.`,
+    ` The list of instances is from ${time(currentAt)}, ${duration(Date.now() - currentAt)} ago. Retrying.`,
     links.length > 0 && [" Open this view on another node: ", links, "."]);
 }
 

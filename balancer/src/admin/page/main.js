@@ -160,6 +160,10 @@ function setPaused(value) {
 
 byId("pause").addEventListener("click", () => {
   setPaused(!isPaused);
+  if (isPaused && latest) {
+    showState("updates paused", "");
+    setChildren(byId("facts"), [span(`the data shown is from ${timeOfDay(latest.at)}`)]);
+  }
   void poll();
 });
 byId("sign-out").addEventListener("click", () => signOut(""));

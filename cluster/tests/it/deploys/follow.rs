@@ -7,6 +7,7 @@ mod expired;
 mod hosts;
 mod kills;
 mod lost;
+mod migrations;
 mod mixed_versions;
 mod operators;
 mod programs;

@@ -1,7 +1,7 @@
 //! A host that is down, a balancer that is given up, and the heartbeats that report on them.
 
 use std::sync::{
-    Arc,
+    Arc, Mutex,
     atomic::{AtomicU16, AtomicUsize, Ordering::SeqCst},
 };
 
@@ -16,18 +16,19 @@ use crate::support::{TIMEOUT, eventually, run};
 
 const SECRET: &str = "7f3a9c";
 
-/// Counts the heartbeats, and responds to them with `status`.
+/// Counts the heartbeats, and responds to them with `status` and `body`.
 struct Monitor {
     url: String,
     beats: AtomicUsize,
     status: AtomicU16,
+    body: Mutex<&'static str>,
 }
 
 impl Monitor {
     async fn start() -> Arc<Monitor> {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port is free");
         let url = format!("http://{}/ping?key={SECRET}", listener.local_addr().expect("it is bound"));
-        let monitor = Arc::new(Monitor { url, beats: 0.into(), status: 200.into() });
+        let monitor = Arc::new(Monitor { url, beats: 0.into(), status: 200.into(), body: "".into() });
         let own = monitor.clone();
         tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
@@ -36,7 +37,8 @@ impl Monitor {
                 {
                     own.beats.fetch_add((line == format!("GET /ping?key={SECRET} HTTP/1.1")).into(), SeqCst);
                 }
-                let response = format!("HTTP/1.1 {} X\r\ncontent-length: 0\r\n\r\n", own.status.load(SeqCst));
+                let (status, body) = (own.status.load(SeqCst), *own.body.lock().expect("nothing panics"));
+                let response = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
                 lines.get_mut().write_all(response.as_bytes()).await.expect("the client waits");
             }
         });
@@ -106,9 +108,13 @@ fn forgotten_pause_is_a_problem_once_requests_fail() {
         eventually("the copy runs", TIMEOUT, async || first.ctl("services").await.out.contains("1/1")).await;
         eventually("there is no problem", TIMEOUT, async || first.ctl("doctor").await.code == 0).await;
         first.ctl("service pause web --max-hold 1s --wait").await.ok();
-        assert!(first.ctl("doctor").await.ok().out.contains("web is paused"));
+        assert!(first.ctl("doctor").await.ok().out.contains("web: it is paused"));
         get(first.address).await.expect_err("the hold ends");
         eventually("doctor fails", TIMEOUT, async || first.ctl("doctor").await.code == 1).await;
+        first.ctl("service set web --alerts off").await.ok();
+        assert!(first.ctl("doctor").await.ok().out.contains("web (alerts off): it is paused"));
+        first.ctl("service set web --alerts on").await.ok();
+        assert_eq!(first.ctl("doctor").await.code, 1);
         first.ctl("service resume web").await.ok();
         first.ctl("doctor").await.ok();
     });
@@ -202,6 +208,13 @@ fn failing_heartbeat_url_is_not_stored_or_shown() {
         ctl("hosts heartbeat").await.fails(3, "no heartbeat URL");
 
         monitor.status.store(200, SeqCst);
+        for (body, error) in
+            [("OK (not found)", "has no check"), ("\n<!DOCTYPE html><title>Log in", "web page")]
+        {
+            *monitor.body.lock().unwrap() = body;
+            ctl(&set).await.fails(1, error);
+        }
+        *monitor.body.lock().unwrap() = "OK";
         ctl(&set).await.ok();
         monitor.status.store(500, SeqCst);
         ctl("hosts heartbeat").await.fails(1, "500");

@@ -74,7 +74,7 @@ impl Client {
 
     /// Returns a barrier that holds once every balancer has applied a [`Settings::revision`].
     pub fn settings_barrier(&self, revision: u64) -> Barrier {
-        Barrier::new(Arc::clone(&self.dispatcher), Subject::Settings { revision })
+        Barrier::new(Arc::clone(&self.dispatcher), Subject::Settings { revision, why: self.why.to_string() })
     }
 
     /// Joins the roster of deploy barriers under `name`, for a program that picks instances by itself. `service` is the
@@ -126,6 +126,7 @@ impl Client {
             change.min_drain.map(|time| u32::try_from(time.as_millis()).unwrap_or(u32::MAX));
         request.internal = change.internal;
         request.max_requests = change.max_requests;
+        request.alerts_off = change.alerts_off;
         request.clear_traffic = change.traffic.as_ref().is_some_and(|traffic| traffic.is_empty());
         request.traffic = change.traffic.unwrap_or_default();
         request.clear_previous_traffic = change.previous_traffic.as_ref().is_some_and(Vec::is_empty);

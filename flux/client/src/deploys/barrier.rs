@@ -61,7 +61,7 @@ pub(crate) enum Subject {
     Ready { id: String },
     Drained { id: String, why: String },
     Retired { id: String },
-    Settings { revision: u64 },
+    Settings { revision: u64, why: String },
 }
 
 impl Barrier {
@@ -233,9 +233,12 @@ impl Barrier {
                 request.force = force;
                 self.call(request, left).await
             }
-            Subject::Settings { revision } => {
-                self.call(wire::WaitSettingsRequest { settings_revision: revision, deadline_ms, by }, left)
-                    .await
+            Subject::Settings { revision, why } => {
+                self.call(
+                    wire::WaitSettingsRequest { settings_revision: revision, deadline_ms, by, why },
+                    left,
+                )
+                .await
             }
         }
     }

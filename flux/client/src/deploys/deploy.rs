@@ -176,6 +176,8 @@ pub struct Deploy {
     pub to_stop: Vec<String>,
     /// The actor.
     pub by: String,
+    /// The name of the actor's token. It is empty without authentication.
+    pub identity: String,
     /// The actor's reason.
     pub why: String,
     /// Whether it replaces the copies host by host, and keeps the version. It counts as rolled back if it stops early.
@@ -298,6 +300,7 @@ impl From<wire::Deploy> for Deploy {
             notes: deploy.notes,
             to_stop: deploy.to_stop,
             by: deploy.by,
+            identity: deploy.identity,
             why: deploy.why,
             restart: deploy.restart,
             unchanged: deploy.unchanged,

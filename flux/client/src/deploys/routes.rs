@@ -104,6 +104,9 @@ pub struct RouteInfo {
     pub urls: Vec<String>,
     /// For a stored route, every balancer. For another, those that have it.
     pub balancers: Vec<RouteAtBalancer>,
+    /// Why its requests are not served, or may not be.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub problem: Option<String>,
 }
 
 /// The state of a route at one balancer.
@@ -246,7 +249,8 @@ impl RouteInfo {
             };
             RouteAtBalancer { id: at.id, name: at.name, state, reason: at.reason }
         };
-        let wire::RouteEntry { service, source, name, action, definition, urls, balancers, .. } = entry;
+        let wire::RouteEntry { service, source, name, action, definition, urls, balancers, problem, .. } =
+            entry;
         RouteInfo {
             service,
             source,
@@ -255,6 +259,7 @@ impl RouteInfo {
             definition,
             urls,
             balancers: balancers.into_iter().map(at_balancer).collect(),
+            problem: problem.map(|problem| problem.message),
         }
     }
 }

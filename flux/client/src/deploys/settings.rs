@@ -55,6 +55,9 @@ pub struct ServiceSettings {
     pub internal: bool,
     /// The most requests that one balancer has in flight at one instance. 0 leaves that to the balancer.
     pub max_requests: u32,
+    /// Whether the heartbeat and the alerts ignore the problems of the service.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub alerts_off: bool,
     #[doc(hidden)]
     #[serde(skip_serializing_if = "CallSettings::is_default")]
     pub calls: CallSettings,
@@ -88,6 +91,8 @@ pub struct SettingsChange {
     pub internal: Option<bool>,
     #[doc(hidden)]
     pub max_requests: Option<u32>,
+    #[doc(hidden)]
+    pub alerts_off: Option<bool>,
     #[doc(hidden)]
     pub calls: CallsChange,
 }
@@ -138,6 +143,7 @@ impl Settings {
                 standby_version: Some(entry.standby_version).filter(|version| !version.is_empty()),
                 internal: entry.internal,
                 max_requests: entry.max_requests,
+                alerts_off: entry.alerts_off,
                 calls: CallSettings {
                     response_timeout_ms: entry.response_timeout_ms,
                     retry: entry.retry.parse().unwrap_or_default(),

@@ -21,6 +21,7 @@ pub(crate) use self::flags::{
 use self::presence::{Presence, read_presence, require_running};
 pub(crate) use self::rollback::roll_back;
 use crate::balancers::outwait_silence;
+use crate::names::require_known;
 
 /// The exit codes of a deploy that was rolled back, and of one that waits for a promotion.
 const ROLLED_BACK: u8 = 7;
@@ -29,6 +30,7 @@ const AWAITS_PROMOTION: u8 = 8;
 pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(), CliError> {
     let Start { service, version, replace, .. } = what;
     let options = what.options()?;
+    Box::pin(require_deployable(session, service)).await?;
     if replace.queue {
         announce_queue(session, service).await;
     }
@@ -37,9 +39,6 @@ pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(),
         outwait_silence(session, is_refused, async || client.deploy(service, version, options.clone()).await)
             .await;
     let change = accepted(result, format!("cannot deploy {version} to {service}"))?;
-    if change.deploy.as_ref().is_none_or(has_only_recorded) {
-        Box::pin(warn_if_unknown(session, service)).await;
-    }
     let Some(deploy) = change.deploy.clone() else {
         let presence = Box::pin(require_running(session, service, version)).await?;
         return print_unchanged(session, service, &change, &presence);
@@ -62,20 +61,11 @@ fn is_refused<T>(result: &Result<T, Error>) -> bool {
     result.as_ref().is_err_and(|error| error.code() == Code::LostBalancers)
 }
 
-/// A version may be recorded before its service exists, so a misspelt name is no error.
-async fn warn_if_unknown(session: &Session<'_>, service: &str) {
-    let Ok(registered) = session.client.services().await else { return };
-    let placed = session.client.placements(None).await.map(|answer| answer.value).unwrap_or_default();
-    let names = registered.value.iter().map(|it| it.name.as_str());
-    let names: Vec<&str> = names.chain(placed.iter().map(|it| it.service.as_str())).collect();
-    if !names.contains(&service) {
-        let hint = match flux_config::suggest::closest(service, &names) {
-            Some(name) => format!("did you mean {name:?}?"),
-            None => "`registryctl services` lists the services".to_owned(),
-        };
-        session.log(&format!(
-            "warning: no host runs a service named {service:?}, so nothing was started; {hint}"
-        ));
+/// A service that has had a deploy may get its next version while all its supervisors are stopped.
+async fn require_deployable(session: &Session<'_>, service: &str) -> Result<(), CliError> {
+    match read(session, Some(service)).await?.iter().any(|found| !found.deploys.is_empty()) {
+        true => Ok(()),
+        false => require_known(session, service).await,
     }
 }
 

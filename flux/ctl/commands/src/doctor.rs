@@ -4,27 +4,24 @@ mod absent_hosts;
 mod acme;
 mod backups;
 mod checks;
-mod copies;
 mod entry;
 mod history;
 mod hosts;
 mod instances;
 mod key_store;
-mod pauses;
 mod policies;
 mod routes;
 mod seal_keys;
+mod services;
 mod settings;
 mod stale_balancers;
-mod tcp_ports;
-mod traffic;
 
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use flux_client::internal;
-use flux_client::{Client, Code, Error, Member, TrafficQuery};
+use flux_client::{Client, Code, Error, Member};
 use flux_session::output::console::printable;
 use flux_session::output::{line, unix_ms};
 use flux_session::registry::host_list;
@@ -38,7 +35,7 @@ use self::absent_hosts::Entry;
 use self::checks::{About, Finding, NodeFacts, Observations, Severity};
 use crate::certs::overview::Overview;
 use crate::peer_view::PeerViews;
-use crate::{availability, drains, expired};
+use crate::{drains, states};
 
 pub(crate) const HELP: &str = "Examples:
   registryctl doctor
@@ -173,21 +170,18 @@ async fn examine_once(session: &Session<'_>, unchecked: Severity) -> (Vec<Entry>
     match Box::pin(members).await {
         Ok(members) => {
             // This may wait after an election, which would outdate the other observations.
-            let services = Box::pin(availability::read(session)).await;
-            let (cluster, counted, notes, certificates, expired, drained) = tokio::join!(
+            let services = Box::pin(states::read_known(session)).await;
+            let (cluster, certificates, drained) = tokio::join!(
                 Box::pin(observe(session, members.cluster_id, members.value)),
-                Box::pin(session.client.traffic(TrafficQuery::default())),
-                Box::pin(crate::traffic::notes(session, "")),
                 // Reading them needs the grant `certificates` and a current registry.
                 Box::pin(Overview::read(&session.client)),
-                Box::pin(expired::read(&session.client, None)),
                 drains::drained(&session.client),
             );
             let mut findings = checks::judge(&cluster);
             findings.extend(history::judge(&cluster));
             findings.extend(backups::judge(&cluster));
             findings.extend(key_store::judge(&cluster));
-            findings.extend(copies::judge(&services, &expired, unchecked));
+            findings.extend(services::judge(&services, unchecked));
             let mut states = Vec::new();
             // Without a leader, which `quorum` reports, each further check would only wait for its timeout.
             if services.is_ok() || cluster.responding().any(|(_, facts)| facts.status.ready) {
@@ -199,18 +193,13 @@ async fn examine_once(session: &Session<'_>, unchecked: Severity) -> (Vec<Entry>
                     ))
                     .await,
                 );
-                findings.extend(Box::pin(instances::examine(&session.client, &expired, &drained)).await);
-                // If the leader cannot be asked, the check of the balancers says so.
-                findings.extend(counted.iter().flat_map(|answer| traffic::judge(&answer.value, &notes)));
-                findings.extend(Box::pin(pauses::examine(&session.client)).await);
-                findings.extend(Box::pin(traffic::examine_overloads(&session.client)).await);
+                findings.extend(Box::pin(instances::examine(&session.client, &drained)).await);
                 findings
                     .extend(certificates.iter().flat_map(|overview| acme::judge(overview, cluster.now_ms)));
                 findings.extend(Box::pin(seal_keys::examine(&session.client)).await);
                 findings.extend(Box::pin(routes::examine(&session.client)).await);
                 findings.extend(Box::pin(policies::examine(&session.client)).await);
                 findings.extend(Box::pin(settings::examine(session)).await);
-                findings.extend(Box::pin(tcp_ports::examine(&session.client)).await);
                 findings.extend(Box::pin(entry::examine(session, &drained)).await);
                 findings.extend(Box::pin(history::examine(&session.client)).await);
                 // This comes last, so that it knows of each host whose absence another check has noticed.

@@ -2,8 +2,8 @@
 
 mod fetch;
 
-use std::collections::BTreeSet;
-use std::time::Duration;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, SystemTime};
 
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
@@ -11,13 +11,14 @@ use flux_client::Error;
 use flux_client::internal::lengthen;
 use flux_input::command;
 use flux_session::output::console::printable;
-use flux_session::output::{line, time};
+use flux_session::output::{line, time, unix_ms};
 use flux_session::{CliError, Session};
 use proto::registry::v1::LogEntry;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use self::fetch::Reader;
+use crate::states;
 
 pub(crate) const HELP: &str = "Examples:
   registryctl logs web --tail 50
@@ -52,8 +53,16 @@ pub struct Logs {
 
 pub(crate) async fn run(session: &mut Session<'_>, what: &Logs) -> Result<(), CliError> {
     let mut reader = Reader::new(&what.service);
-    let hosts = select_hosts(session, what, &reader).await?;
-    let (began, mut silent, mut entries) = (Instant::now(), hosts.clone(), Vec::new());
+    let mut exited = Box::pin(last_output(session, &what.service)).await;
+    let hosts = select_hosts(session, what, &reader, exited.keys()).await?;
+    exited.retain(|host, _| hosts.contains(host));
+    let mut silent = BTreeSet::from_iter(hosts.iter().filter(|host| !exited.contains_key(*host)).cloned());
+    let (began, mut entries) = (Instant::now(), Vec::new());
+    for (host, text) in exited {
+        session
+            .log(&format!("the supervisor on {host} has exited, so only its program's last lines are known"));
+        entries.push((host, LogEntry { at_ms: unix_ms(SystemTime::now()), text, ..LogEntry::default() }));
+    }
     loop {
         let round =
             reader.read(session, |host| silent.contains(host)).await.map_err(|error| what.failed(error))?;
@@ -105,13 +114,26 @@ impl Logs {
     }
 }
 
+/// Returns by host the last lines of the programs whose supervisor has exited. If they cannot be read, those hosts are missing.
+async fn last_output(session: &Session<'_>, service: &str) -> BTreeMap<String, String> {
+    let states = states::read(session, service).await.unwrap_or_default();
+    let problems =
+        states.into_values().flat_map(|state| state.problems).filter(|problem| !problem.output.is_empty());
+    problems
+        .filter_map(|problem| Some((problem.hosts.into_iter().next()?, problem.output.trim_end().to_owned())))
+        .collect()
+}
+
 /// Returns the hosts whose output is expected.
 async fn select_hosts(
     session: &Session<'_>,
     what: &Logs,
     reader: &Reader,
+    exited: impl Iterator<Item = &String>,
 ) -> Result<BTreeSet<String>, CliError> {
-    let (service, all) = (&what.service, reader.hosts(session).await.map_err(|error| what.failed(error))?);
+    let (service, mut all) =
+        (&what.service, reader.hosts(session).await.map_err(|error| what.failed(error))?);
+    all.extend(exited.cloned());
     match &what.host {
         _ if all.is_empty() => Err(CliError::NotFound {
             what: format!("no host runs {service:?} under `registryctl run` or `install`"),

@@ -15,7 +15,8 @@ use futures_util::future::LocalBoxFuture;
 use proto::registry::v1 as wire;
 use serde_json::{Value, json};
 
-use crate::{barriers, expired};
+use crate::barriers;
+use crate::names::require_known;
 
 /// The registry's limit for `--max-hold`.
 const MAX_HOLD_MAX: Duration = Duration::from_secs(3_600);
@@ -158,31 +159,4 @@ fn describe_loss(old: &Value, new: &wire::SetPauseRequest) -> Option<String> {
     let lost = Vec::from_iter(lost.map(|(key, _)| format!("--{key} {}", old[key])));
     (!lost.is_empty())
         .then(|| format!("this stop replaces the earlier one, which had {}", lost.join(" and ")))
-}
-
-/// Refuses a name that has neither instances, placements, routes, a TCP port nor a pause. A misspelt name would be confirmed at once, while the
-/// real service kept its traffic.
-async fn require_known(session: &Session<'_>, service: &str) -> Result<(), CliError> {
-    let failed = |error| CliError::call(format!("cannot read {service:?}"), error);
-    let has_instances = !session.client.list(Some(service)).await.map_err(failed)?.value.is_empty();
-    let has_tcp_port = async || {
-        let settings = session.client.service_settings(service).await.map_err(failed)?.value;
-        Ok::<_, CliError>(settings.services.get(service).is_some_and(|own| own.calls.tcp_port > 0))
-    };
-    if has_instances
-        || !Box::pin(session.client.placements(Some(service))).await.map_err(failed)?.value.is_empty()
-        || Box::pin(has_tcp_port()).await?
-        || read(session, service).await.map_err(failed)?.is_some()
-        || !expired::read(&session.client, Some(service)).await.is_empty()
-    {
-        return Ok(());
-    }
-    let routes = session.client.read_table(Table::Routes, &format!("{service}\t")).await;
-    match routes.map_err(failed)?.rows.is_empty() {
-        true => Err(CliError::NoService {
-            service: service.to_owned(),
-            what: format!("service {service:?} has no instances or routes, and is not paused"),
-        }),
-        false => Ok(()),
-    }
 }

@@ -9,10 +9,11 @@ use flux_client::{Code, Instance, ServiceSummary, Status, TrafficQuery, Update};
 use flux_session::flags::instance::StatusName;
 use flux_session::output::line;
 use flux_session::{CliError, Session};
+use proto::registry::v1::service_state::State;
 use serde_json::{Value, json};
 
 use crate::write::not_registered;
-use crate::{availability, expired, traffic};
+use crate::{availability, expired, states, traffic};
 
 pub(crate) const SERVICES_HELP: &str = "Examples:
   registryctl services
@@ -68,19 +69,23 @@ pub(crate) async fn services(session: &mut Session<'_>) -> Result<(), CliError> 
     let answer = session.client.services().await;
     let mut answer = answer.map_err(|error| CliError::call("cannot list services", error))?;
     let expected = availability::read(session).await.unwrap_or_else(|error| {
-        session
-            .log(&format!("workers, missing copies and routes without an instance are not shown: {error}"));
+        session.log(&format!("the copies are not shown: {error}"));
         availability::Services::new()
     });
+    let states = states::read(session, "").await.unwrap_or_else(|error| {
+        session.log(&format!("the states are unknown: {error}"));
+        states::States::new()
+    });
     let registered: BTreeSet<String> = answer.value.iter().map(|service| service.name.clone()).collect();
-    let others = expected.keys().filter(|name| !registered.contains(*name));
+    let active = states.values().filter(|state| state.state() != State::Idle).map(|state| &state.service);
+    let others =
+        BTreeSet::from_iter(expected.keys().chain(active).filter(|name| !registered.contains(*name)));
     let empty =
         |name: &String| proto::registry::v1::ServiceSummary { name: name.clone(), ..Default::default() };
-    answer.value.extend(others.map(empty).map(ServiceSummary::from));
+    answer.value.extend(others.into_iter().map(empty).map(ServiceSummary::from));
     answer.value.sort_by(|one, other| one.name.cmp(&other.name));
     let counted = traffic::read(session, TrafficQuery::default()).await;
-    let notes = if counted.is_empty() { traffic::Notes::new() } else { traffic::notes(session, "").await };
-    session.print(&traffic::services(&session.output, &answer, &counted, &expected, &notes))
+    session.print(&traffic::services(&session.output, &answer, &counted, &expected, &states))
 }
 
 pub(crate) async fn instances(session: &mut Session<'_>, what: &Instances) -> Result<(), CliError> {

@@ -35,13 +35,15 @@ pub(crate) async fn list(session: &mut Session<'_>, what: &List) -> Result<(), C
             set = command!("registryctl service set {} --route HOST", service),
         ));
     }
-    let row = |route: RouteInfo| {
-        vec![route.name, route.service, route.source, route.action, states(&route.balancers)]
+    let has_problem = list.routes.iter().any(|route| route.problem.is_some());
+    let mut header = vec!["ROUTE", "SERVICE", "SOURCE", "ACTION", "STATE"];
+    header.extend(has_problem.then_some("PROBLEM"));
+    let row = |RouteInfo { name, service, source, action, balancers, problem, .. }| {
+        let mut row = vec![name, service, source, action, states(&balancers)];
+        row.extend(has_problem.then(|| problem.unwrap_or_default()));
+        row
     };
-    session.print(&table(
-        &["ROUTE", "SERVICE", "SOURCE", "ACTION", "STATE"],
-        list.routes.into_iter().map(row).collect(),
-    ))
+    session.print(&table(&header, list.routes.into_iter().map(row).collect()))
 }
 
 /// Returns the stored routes of a service.
@@ -65,7 +67,7 @@ pub(crate) fn to_json(routes: &[RouteInfo]) -> Value {
 }
 
 /// Describes a route's states, such as `served at lb-1, lb-2; failed at lb-3: REASON`.
-pub(crate) fn states(balancers: &[RouteAtBalancer]) -> String {
+fn states(balancers: &[RouteAtBalancer]) -> String {
     let mut groups = BTreeMap::<_, Vec<&String>>::new();
     for balancer in balancers {
         groups.entry((balancer.state, &balancer.reason)).or_default().push(&balancer.name);

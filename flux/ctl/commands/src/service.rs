@@ -38,7 +38,8 @@ pub enum Command {
     },
     /// Change the given settings of a service and keep the others.
     ///
-    /// --route and --routes-file replace all routes of the service unless you give --add, and `--route none` removes them.
+    /// --add keeps the other routes of the service, and --replace removes them. --routes-file replaces all routes unless you
+    /// give --add, and `--route none` removes all.
     /// Exits with 6 if a host belongs to another service, or if with --wait a balancer cannot serve a route.
     Set(Box<Set>),
     /// Make the balancers hold the new requests of a service until it resumes.
@@ -78,6 +79,9 @@ pub struct Set {
     /// 503 if it has none. Open streams count. `none` or 0 turns this off.
     #[arg(long, value_name = "COUNT", group = "settings", value_parser = request_limit)]
     max_requests: Option<u32>,
+    /// With `off`, a problem of this service is only a warning in `doctor`, stops no heartbeat and raises no alert.
+    #[arg(long, value_name = "on|off", group = "settings", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    alerts: Option<bool>,
     #[command(flatten)]
     calls: CallFlags,
     #[command(flatten)]
@@ -146,6 +150,7 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         previous_traffic: None,
         internal: what.internal,
         max_requests: what.max_requests,
+        alerts_off: what.alerts.map(|is_on| !is_on),
         calls: what.calls.change(),
     };
     let (client, has_settings) = (reason.apply(&session.client), change != SettingsChange::default());
@@ -202,7 +207,7 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         }
     }
     if *wait && has_settings {
-        let barrier = session.client.settings_barrier(settings.revision).deadline(*deadline);
+        let barrier = client.settings_barrier(settings.revision).deadline(*deadline);
         report = Some(barriers::follow(session, service, barrier).await?);
     }
     let reports = served.iter().map(|(_, outcome)| &outcome.report).chain(&report);
@@ -220,8 +225,8 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         if what.internal == Some(true) {
             require_none_lost(report, &format!("{service} is recorded as internal"))?;
         }
-        if has_calls {
-            tcp_ports::require_applied(&client, &settings, "the settings are stored").await?;
+        if has_calls && settings.services.get(service).is_some_and(|of| of.calls.tcp_port > 0) {
+            tcp_ports::require_open(session, service, "the settings are stored").await?;
         }
         if what.internal == Some(false) {
             let hint = format!(
@@ -357,6 +362,7 @@ fn print(
         internal,
         max_requests,
         calls,
+        alerts_off,
         ..
     } = settings.services.get(service).cloned().unwrap_or_default();
     if session.output.json {
@@ -365,7 +371,7 @@ fn print(
             "min_drain_ms": min_drain.as_millis() as u64, "previous_traffic": previous_traffic,
             "internal": internal, "max_requests": max_requests, "response_timeout_ms": calls.response_timeout_ms,
             "retry": calls.retry.to_string(), "add_prefix": calls.add_prefix == Some(true), "tcp_port": calls.tcp_port,
-            "tcp_tag": calls.tcp_tag,
+            "tcp_tag": calls.tcp_tag, "alerts_off": alerts_off,
         });
         if let Some(stored) = stored {
             value["routes"] = routes::to_json(stored);
@@ -391,6 +397,10 @@ fn print(
     if max_requests > 0 {
         header.push("MAX REQUESTS");
         row.push(max_requests.to_string());
+    }
+    if alerts_off {
+        header.push("ALERTS");
+        row.push("off".to_owned());
     }
     for (name, value) in calls::describe(&calls) {
         header.push(name);

@@ -1,5 +1,4 @@
-//! Adds traffic to the lists of services and instances, and copies and problems to the former. Without any, the lists have
-//! only their own columns and fields.
+//! Adds traffic to the lists of services and instances, and states and copies to the former.
 
 #[cfg(test)]
 mod tests;
@@ -12,15 +11,19 @@ use flux_client::{Answer, Instance, ServiceSummary, ServiceTraffic, TrafficQuery
 use flux_records::Cause;
 use flux_session::Session;
 use flux_session::output::{Output, instance_rows, line, service_rows, table};
-use proto::registry::v1::{ListRotationRequest, rotation::State};
+use proto::registry::v1::{ListRotationRequest, ServiceState, rotation::State, service_state};
 use serde_json::{Value, json};
 
 use crate::availability::{Availability, Services};
+use crate::states::{self, States};
 
 /// The list is useful without its traffic, so it does not wait longer for that.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-const COLUMNS: [&str; 4] = ["RATE", "FAILED", "P95", "TRAFFIC"];
+const COLUMNS: [&str; 3] = ["RATE", "FAILED", "P95"];
+
+/// The number of problems that a row of `services` names.
+const PROBLEMS_MAX: usize = 3;
 
 /// Returns the services that have had traffic in the last minute. It warns and returns none if the call fails.
 pub(crate) async fn read(session: &mut Session<'_>, query: TrafficQuery) -> Vec<ServiceTraffic> {
@@ -43,7 +46,6 @@ pub(crate) async fn read(session: &mut Session<'_>, query: TrafficQuery) -> Vec<
 
 /// Why a balancer gives an instance that is up less traffic or none, or refuses requests for it.
 pub(crate) struct Note {
-    pub service: String,
     /// Starts with the balancer's name.
     pub text: String,
     /// Whether requests are the cause. Otherwise the instance may only be starting.
@@ -62,30 +64,33 @@ pub(crate) async fn notes(session: &Session<'_>, service: &str) -> Notes {
         let is_ejected = Cause::named(&at.cause) == Cause::Ejected;
         let is_degraded = at.state() == State::InRotation || is_ejected;
         let text = format!("{}: {}", if at.name.is_empty() { at.id } else { at.name }, at.reason);
-        Some((summary.instance_id, Note { service: summary.service, text, is_degraded }))
+        Some((summary.instance_id, Note { text, is_degraded }))
     });
     notes.collect()
 }
 
+/// A service that `states` lacks is unknown.
 pub(crate) fn services(
     output: &Output,
     answer: &Answer<Vec<ServiceSummary>>,
     traffic: &[ServiceTraffic],
     expected: &Services,
-    notes: &Notes,
+    states: &States,
 ) -> String {
     let by_name: HashMap<&str, &ServiceTraffic> =
         traffic.iter().map(|of| (of.service.as_str(), of)).collect();
     let traffic: Vec<_> =
         answer.value.iter().map(|service| by_name.get(service.name.as_str()).copied()).collect();
-    let has_traffic = traffic.iter().any(Option::is_some);
-    if !has_traffic && expected.is_empty() {
-        return output.services(answer);
-    }
     let expected: Vec<_> = answer.value.iter().map(|service| expected.get(&service.name)).collect();
+    let mut unknown = ServiceState::default();
+    unknown.set_state(service_state::State::Unknown);
+    let states =
+        Vec::from_iter(answer.value.iter().map(|service| states.get(&service.name).unwrap_or(&unknown)));
     if output.json {
         let mut services = with_traffic(json!(answer.value), traffic.iter().map(|of| of.map(|of| json!(of))));
-        for (object, of) in services.as_array_mut().into_iter().flatten().zip(expected) {
+        for ((object, of), state) in services.as_array_mut().into_iter().flatten().zip(expected).zip(states) {
+            object["state"] = json!(states::name(state.state()));
+            object["problems"] = state.problems.iter().map(states::problem_to_json).collect();
             let Some(Availability { placements, unserved }) = of else { continue };
             object["placements"] = json!(placements);
             if let Some(routes) = unserved {
@@ -95,29 +100,37 @@ pub(crate) fn services(
         return line(&json!({"revision": answer.revision, "services": services}));
     }
     let (mut header, mut rows) = service_rows(&answer.value);
-    if has_traffic {
+    header.push("STATE");
+    rows.iter_mut().zip(&states).for_each(|(row, state)| row.push(states::name(state.state())));
+    if traffic.iter().any(Option::is_some) {
         header.extend(COLUMNS.into_iter().chain(["VERSIONS"]));
         for ((row, traffic), of) in rows.iter_mut().zip(traffic).zip(&expected) {
-            let is_degraded = traffic.is_some_and(|traffic| {
-                !traffic.instances.is_empty()
-                    || notes.values().any(|note| note.is_degraded && note.service == traffic.service)
-            });
-            row.extend(cells(traffic.map(|traffic| &traffic.summary), is_degraded));
+            row.extend(cells(traffic.map(|traffic| &traffic.summary)));
             row.push(traffic.map(versions).or_else(|| of.map(Availability::versions)).unwrap_or_default());
         }
     }
-    let mut add_column = |title: &'static str, cell: fn(&Availability) -> String| {
-        let column: Vec<String> = expected.iter().map(|of| of.map(cell).unwrap_or_default()).collect();
+    let column = |cell: fn(&Availability) -> String| {
+        Vec::from_iter(expected.iter().map(|of| of.map(cell).unwrap_or_default()))
+    };
+    for (title, column) in [
+        ("COPIES", column(Availability::copies)),
+        ("RESTARTS", column(Availability::restarts)),
+        ("HUNG", column(Availability::hangs)),
+        ("PROBLEM", states.into_iter().map(problems).collect()),
+    ] {
         if column.iter().any(|text| !text.is_empty()) {
             header.push(title);
             rows.iter_mut().zip(column).for_each(|(row, text)| row.push(text));
         }
-    };
-    add_column("COPIES", Availability::copies);
-    add_column("RESTARTS", Availability::restarts);
-    add_column("HUNG", Availability::hangs);
-    add_column("PROBLEM", Availability::problems);
+    }
     table(&header, rows)
+}
+
+/// Returns the first problems of a service on one line.
+fn problems(ServiceState { problems, .. }: &ServiceState) -> String {
+    let named = problems.iter().take(PROBLEMS_MAX).map(|problem| problem.message.clone());
+    let rest = problems.len().saturating_sub(PROBLEMS_MAX);
+    Vec::from_iter(named.chain((rest > 0).then(|| format!("and {rest} more")))).join("; ")
 }
 
 pub(crate) fn instances(
@@ -146,9 +159,16 @@ pub(crate) fn instances(
         return line(&json!({"revision": answer.revision, "instances": instances}));
     }
     let (mut header, mut rows) = instance_rows(&answer.value);
-    header.extend(COLUMNS);
+    header.extend(COLUMNS.into_iter().chain(["TRAFFIC"]));
     for ((row, summary), note) in rows.iter_mut().zip(traffic).zip(&notes) {
-        row.extend(cells(summary, note.is_some_and(|note| note.is_degraded)));
+        row.extend(cells(summary));
+        let state = match summary {
+            None => "",
+            Some(summary) if summary.failing => "failing",
+            Some(_) if note.is_some_and(|note| note.is_degraded) => "degraded",
+            Some(_) => "ok",
+        };
+        row.push(state.to_owned());
     }
     if has_notes {
         header.push("NOTE");
@@ -169,14 +189,8 @@ fn with_traffic(mut list: Value, traffic: impl Iterator<Item = Option<Value>>) -
     list
 }
 
-fn cells(summary: Option<&TrafficSummary>, is_degraded: bool) -> [String; 4] {
-    let Some(summary) = summary else { return Default::default() };
-    let state = match (summary.failing, is_degraded) {
-        (true, _) => "failing",
-        (false, true) => "degraded",
-        (false, false) => "ok",
-    };
-    [rate(summary), percent(summary), p95(summary), state.to_owned()]
+fn cells(summary: Option<&TrafficSummary>) -> [String; 3] {
+    summary.map(|summary| [rate(summary), percent(summary), p95(summary)]).unwrap_or_default()
 }
 
 /// Names the versions that have had traffic, with their figures if there are several.
@@ -198,7 +212,7 @@ fn rate(summary: &TrafficSummary) -> String {
     format!("{}/s", rounded(summary.rate))
 }
 
-pub(crate) fn percent(summary: &TrafficSummary) -> String {
+fn percent(summary: &TrafficSummary) -> String {
     format!("{}%", rounded(summary.failure_share * 100.0))
 }
 

@@ -14,7 +14,7 @@
 mod access;
 mod archive;
 mod collect;
-mod daily;
+pub(super) mod daily;
 pub(super) mod key;
 mod named;
 mod progress;

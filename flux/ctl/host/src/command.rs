@@ -135,6 +135,7 @@ pub fn examine<'a>(session: &'a Session<'_>) -> LocalBoxFuture<'a, Result<Vec<Ho
         let of_host = outdated.map(|(message, remedy)| HostFinding::warning(message, remedy));
         let of_host = of_host.chain(Box::pin(float::examine(layout)).await);
         let of_host = of_host.chain(Box::pin(firewall::examine(layout)).await);
+        let of_host = of_host.chain(Box::pin(backup::daily::examine(session, layout)).await);
         Ok(of_host.chain(Box::pin(service::findings::examine(layout)).await).collect())
     })
 }

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use flux_client::internal::lengthen;
 use flux_client::{Assignment, Supervision};
 use flux_input::command;
-use flux_plan::Plan;
+use flux_plan::{Plan, Waiver};
 use flux_records::supervision::SupervisorState;
 use flux_runtime::systemd;
 use flux_session::{CliError, Session};
@@ -74,8 +74,8 @@ struct Supervisor<'a, 's> {
     /// The copies' lives and the work.
     tasks: FuturesUnordered<LocalBoxFuture<'a, ()>>,
     reload: Option<Reload>,
-    /// When it was asked to ignore lost balancers in the next reload.
-    ignore_lost_asked: Option<Instant>,
+    /// What the next reload is to tolerate, and when that was asked for.
+    waivers: Vec<(Waiver, Instant)>,
     handover: Option<Handover<'a>>,
     process: Process,
     readiness: Readiness,
@@ -143,7 +143,7 @@ pub(crate) async fn run(
         relays: BTreeMap::new(),
         tasks: FuturesUnordered::new(),
         reload: None,
-        ignore_lost_asked: None,
+        waivers: Vec::new(),
         handover: None,
         process,
         readiness,
@@ -204,8 +204,9 @@ impl Supervisor<'_, '_> {
                 Some(request) = requests.recv(), if takes_requests => match request.kind {
                     Kind::Reload => self.accept_reload(request),
                     Kind::Handover => self.accept_handover(request.reply),
-                    Kind::IgnoreLost => {
-                        self.ignore_lost_asked = Some(Instant::now());
+                    Kind::Waive(waiver) => {
+                        self.waivers.retain(|(earlier, _)| *earlier != waiver);
+                        self.waivers.push((waiver, Instant::now()));
                         request.reply.send(Ok(String::new()));
                     }
                 },
@@ -219,7 +220,11 @@ impl Supervisor<'_, '_> {
 
     /// Drains and stops all copies, and returns the exit code: `failure`, or else the highest of the wanted copies.
     async fn stop_all(&mut self, events: &mut Events, failure: Option<u8>) -> u8 {
-        if failure.is_some() {
+        // A command that was started by hand may have done its work.
+        let has_completed = failure == Some(0) && self.plan.profile().fixed && !self.plan.profile().installed;
+        if has_completed {
+            self.supervision.leave();
+        } else if failure.is_some() {
             self.report();
             self.supervision.give_up();
         } else {
@@ -323,7 +328,10 @@ impl Supervisor<'_, '_> {
 
     fn report(&self) {
         let digests = self.plan.wanted().and_then(|id| self.releases.get(&id)?.release.as_ref()?.digests);
-        let mut report = SupervisorState { digests, ..self.plan.report() };
+        let programs = self.wanted_copies().filter_map(|copy| copy.identity.as_ref()?.running.upgrade());
+        let frozen_copies = programs.filter(|program| program.is_frozen()).count() as u32;
+        let uses = self.launch.flags.uses.clone();
+        let mut report = SupervisorState { digests, frozen_copies, uses, ..self.plan.report() };
         let capture = &self.context.family.capture;
         capture.set_public(self.launch.flags.capture);
         if !report.output.is_empty() && !capture.may_send() {

@@ -23,6 +23,9 @@ const DISCARD_BYTES_MAX: usize = 64 << 10;
 /// The longest time that [`discard_body`] waits.
 const DISCARD_TIMEOUT: Duration = Duration::from_millis(20);
 
+/// [`keep_start`] stops once it has this many bytes.
+const KEPT_BYTES_MIN: usize = 256;
+
 pub trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Io for T {}
@@ -75,7 +78,19 @@ async fn drive<F: Future>(
     }
 }
 
-/// Reads a short body, so that the server does not log a reset connection. The body never decides a check.
+/// Reads the start of the body into an extension of the head.
+pub async fn keep_start(response: Response<Incoming>) -> Parts {
+    let ((mut head, mut body), mut start) = (response.into_parts(), Vec::new());
+    while start.len() < KEPT_BYTES_MIN
+        && let Some(Ok(frame)) = body.frame().await
+    {
+        start.extend(frame.data_ref().into_iter().flatten());
+    }
+    head.extensions.insert(Bytes::from(start));
+    head
+}
+
+/// Reads a short body, so that the server does not log a reset connection.
 pub async fn discard_body(response: Response<Incoming>) -> Parts {
     let (head, body) = response.into_parts();
     let mut body = Limited::new(body, DISCARD_BYTES_MAX);

@@ -30,7 +30,7 @@ pub use self::form::Form;
 pub use self::handshake::Handshake;
 pub use self::idle::{IdleConnections, KeepAlive};
 pub use self::probe::{Action, Dial, Passed, Port, Probe};
-pub use self::request::{Http, basic_authorization};
+pub use self::request::{FindFlaw, Http, basic_authorization};
 pub use self::search::FormSearch;
 pub use self::statuses::Statuses;
 pub use self::unverified::Unverified;

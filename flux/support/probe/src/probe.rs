@@ -153,7 +153,12 @@ impl Probe {
         if !self.port.is_http2 {
             request.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
-        Ok(exchange::send(stream, request, self.port.is_http2, exchange::discard_body).await?)
+        let needs_body = matches!(self.action, Action::Http(Http { find_flaw: Some(_), .. }));
+        let read = async |response| match needs_body {
+            true => exchange::keep_start(response).await,
+            false => exchange::discard_body(response).await,
+        };
+        Ok(exchange::send(stream, request, self.port.is_http2, read).await?)
     }
 
     /// A server may close an idle connection at any time, with or without a 408. The request is then repeated on a new one.
@@ -221,11 +226,11 @@ impl Probe {
             let head = self.send(&method, &http.headers, &path, form, dialer).await?;
             let status = head.status;
             let Some(location) = redirect::location(&head).filter(|_| http.follows_redirects) else {
-                return http
-                    .passing
-                    .contains(status.as_u16())
-                    .then_some(status)
-                    .ok_or(Failure::Status(status));
+                if !http.passing.contains(status.as_u16()) {
+                    return Err(Failure::Status(status));
+                }
+                let flaw = http.find_flaw.and_then(|find| find(head.extensions.get::<Bytes>()?));
+                return flaw.map_or(Ok(status), |flaw| Err(Failure::Other(flaw.to_owned())));
             };
             path = redirect::resolve(location, &path, self.port.is_tls, &names).ok_or_else(|| {
                 Failure::Other(format!(

@@ -7,6 +7,9 @@ use percent_encoding::percent_decode_str;
 
 use crate::Statuses;
 
+/// Returns what is wrong with a response, from the start of its body.
+pub type FindFlaw = fn(&[u8]) -> Option<&'static str>;
+
 /// An HTTP request without a body, and the responses that pass.
 #[derive(Clone, Debug)]
 pub struct Http {
@@ -20,13 +23,22 @@ pub struct Http {
     pub passing: Statuses,
     /// Whether redirects to the same host and port are followed. Other redirects never are.
     pub follows_redirects: bool,
+    /// Judges a response whose status passes.
+    pub find_flaw: Option<FindFlaw>,
 }
 
 impl Http {
     /// Returns a GET that follows no redirect.
     pub fn get(path: &str, passing: Statuses) -> Http {
         let headers = HeaderMap::new();
-        Http { method: Method::GET, path: path.to_owned(), headers, passing, follows_redirects: false }
+        Http {
+            method: Method::GET,
+            path: path.to_owned(),
+            headers,
+            passing,
+            follows_redirects: false,
+            find_flaw: None,
+        }
     }
 }
 

@@ -59,7 +59,7 @@ async fn serve_and_drain(actor: &mut Actor, id: &InstanceId, reg_rev: u64) {
     for _ in 0..ATTEMPTS {
         let (deadline, id) = (actor.up_to_ms(1_000), id.clone());
         let barrier = Barrier::Ready { id, reg_rev: Some(reg_rev), reachable_only: actor.rng.bool() };
-        let wait = async |registry: Registry| registry.wait_for(barrier, deadline, String::new()).await;
+        let wait = async |registry: Registry| registry.wait_for(barrier, deadline, Default::default()).await;
         if let Some(ready) = actor.call("wait", deadline, wait).await.filter(|ready| ready.value.holds) {
             if ready.value.lost.is_empty() {
                 actor.checker().ledger().ready(reg_rev);

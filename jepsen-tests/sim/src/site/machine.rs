@@ -152,6 +152,10 @@ enum Job {
 }
 
 impl Program for SimProgram {
+    fn is_frozen(&self) -> bool {
+        false
+    }
+
     fn pid(&self) -> i32 {
         0
     }

@@ -15,6 +15,8 @@ use super::links::{Party, ROOT_TOKEN};
 use super::rules;
 use super::truth::{Release, Service, Site};
 
+const REFUSED: u8 = 6;
+
 /// The exit code of a deploy that has left its verdict to the operator.
 const AWAITS_PROMOTION: u8 = 8;
 
@@ -172,7 +174,10 @@ pub async fn await_end(site: &Site, service: &str) -> Option<ServiceDeploys> {
                         .flat_map(|state| &state.deploys)
                         .any(|deploy| deploy.awaits_promotion) =>
                 {
-                    Box::pin(ctl(site, &format!("rollback {service}"))).await;
+                    // The registry refuses to return to a version that fails more.
+                    if Box::pin(ctl(site, &format!("rollback {service}"))).await == REFUSED {
+                        Box::pin(ctl(site, &format!("promote {service}"))).await;
+                    }
                 }
                 _ => sleep(Duration::from_secs(1)).await,
             }

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::links::{LinkFault, Party};
 use super::truth::{Disturbance, Order, Signals, Site};
-use super::{absences, hangs, operator, orders, proxy, rules, scenes, unit};
+use super::{absences, hangs, operator, orders, proxy, rules, scenes, states, unit};
 use crate::world::{RunOptions, World};
 
 /// How long commands and faults begin.
@@ -54,6 +54,7 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     let site = Site::draw(&mut world);
     spawn_local(start_programs(site.clone()));
     settle(&mut world, &site).await;
+    let observer = spawn_local(states::observe(site.clone()));
 
     // A run has only some kinds of faults, so that they neither hide nor excuse each other.
     let mut actors = JoinSet::new();
@@ -113,7 +114,10 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     play_one_in(1, &mut world, &site, scenes::upgrade_with_silent_successor(site.clone())).await;
     play_one_in(3, &mut world, &site, absences::deploy_while_lost(site.clone())).await;
     if site.one_in(6) && !world.has_failed() {
+        observer.abort();
         absences::rewind_during_trial(&world.cluster, &site).await;
+    } else if site.one_in(6) {
+        play_scene(&mut world, states::lose_database(site.clone())).await;
     }
     Report {
         violations: site.checker.violations(),

@@ -116,7 +116,10 @@ async fn request(site: Rc<Site>, proxy: Rc<Proxy>, balancer: Rc<Embedded>, servi
     let was_received = std::cell::Cell::new(false);
     let transmit = |endpoint: &Endpoint| {
         was_received.update(|before| before || site.reach(proxy.party, &endpoint.authority).is_some());
-        attempt(site.clone(), proxy.party, endpoint.authority.clone()).boxed_local()
+        let service = service.clone();
+        let note =
+            move |result: &Attempt| service.note_result(matches!(result, Attempt::Answered(StatusCode::OK)));
+        attempt(site.clone(), proxy.party, endpoint.authority.clone()).inspect(note).boxed_local()
     };
     let began = Instant::now();
     let result = balancer.request(&head, &transmit).await;
@@ -125,6 +128,7 @@ async fn request(site: Rc<Site>, proxy: Rc<Proxy>, balancer: Rc<Embedded>, servi
     if let Err(status) = result
         && !was_received.get()
     {
+        service.note_result(false);
         rules::check_refusal(&site, &proxy, &service, status, began);
     }
 }

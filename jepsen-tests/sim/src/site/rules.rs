@@ -49,9 +49,14 @@ pub fn check_start(site: &Site, new: &ServiceCopy) {
     }
 }
 
-/// Migrated: `--before-deploy` runs once for each deploy.
-pub fn check_migration(site: &Site, service: &Service, version: &str) {
+/// Migrated: `--before-deploy` runs once for each deploy. With `deploy --stop-first`, no copy serves meanwhile.
+pub fn check_migration(site: &Site, service: &Rc<Service>, version: &str) {
     site.count("migrations");
+    let is_exclusive =
+        service.exclusive_versions.borrow().contains(version) && site.is_undisturbed(Instant::now());
+    if let Some(copy) = site.copies_of_service(service).iter().find(|copy| is_exclusive && copy.listens()) {
+        site.checker.violated(format!("Migrated: --before-deploy of {version} runs beside {}", copy.id));
+    }
     let mut migrations = service.migrations.borrow_mut();
     if migrations.contains_key(version) && version != FIRST_VERSION {
         site.checker.violated(format!("Migrated: --before-deploy of {version} runs again"));

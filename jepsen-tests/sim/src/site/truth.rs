@@ -69,6 +69,12 @@ pub struct Service {
     pub failing_version: RefCell<Option<String>>,
     /// The condition in which its copies start.
     pub condition: Cell<Condition>,
+    /// Whether its copies fail every request, but pass their checks.
+    pub lacks_database: Cell<bool>,
+    /// The results of the attempts at its copies, and of the requests that have found none.
+    pub successes: Cell<u64>,
+    pub failures: Cell<u64>,
+    pub failed_at: Cell<Option<Instant>>,
 }
 
 #[derive(Clone, Copy)]
@@ -334,6 +340,15 @@ impl Site {
 }
 
 impl Service {
+    pub fn note_result(&self, has_succeeded: bool) {
+        if has_succeeded {
+            self.successes.update(|count| count + 1);
+        } else {
+            self.failures.update(|count| count + 1);
+            self.failed_at.set(Some(Instant::now()));
+        }
+    }
+
     /// Notes the version that the registry has recorded. It has none until the first deploy.
     pub fn note_recorded(&self, version: String) {
         if !version.is_empty() {
@@ -359,7 +374,7 @@ impl ServiceCopy {
 
     /// Returns whether it passes its checks, but fails the visitors' requests.
     pub fn is_broken(&self) -> bool {
-        self.version.starts_with("broken")
+        self.version.starts_with("broken") || self.unit.service.lacks_database.get()
     }
 }
 

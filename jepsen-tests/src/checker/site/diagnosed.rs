@@ -80,6 +80,10 @@ pub(crate) fn unfounded_problems<'a>(log: &SiteLog, diagnosis: &'a Diagnosis) ->
     let mut broken = log.copies.iter().filter(|copy| copy.has_crashed || Flaw::breaks(&copy.version));
     let may_have_failed =
         log.faults.iter().any(|it| it.effect != Effect::CallerExit && overlap(&it.during, &recently))
+            || log
+                .requests
+                .iter()
+                .any(|request| request.status == Some(503) && overlap(&request.during, &recently))
             || broken.any(|copy| copy.ended.is_none_or(|ended| ended > recently.start));
     diagnosis.problems.iter().filter(|problem| problem.check != "traffic" || !may_have_failed).collect()
 }

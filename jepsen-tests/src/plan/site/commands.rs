@@ -391,6 +391,11 @@ impl Draw {
             command = command.with(format!("--tcp-tag={tag}"));
         }
         self.change(command);
+        // The setting of another service must not keep `doctor` and the heartbeat from noticing a fault of these.
+        if self.uses("--alerts", 50) {
+            let alerts = self.pick(&["--alerts=off", "--alerts=on"]);
+            self.change(Invocation::new(Action::Other, "service set", &["staging"]).with(alerts));
+        }
     }
 
     fn pause(&mut self, service: Service) {
@@ -486,7 +491,7 @@ impl Draw {
             (_, 0 | 1) => return self.change(protect(service)),
             (_, 2) => set(Access::Public).with("--add").with(guarded_route(service)),
             // Without its own route, the path belongs to the public one.
-            (Service::Web, _) => publish(layout, set(Access::Public).action),
+            (Service::Web, _) => publish(layout, set(Access::Public).action).with("--replace"),
             _ => set(Access::NoRoute).with("--route=none"),
         };
         // Otherwise the effect of `--add` would depend on whether this service has its route at that moment.

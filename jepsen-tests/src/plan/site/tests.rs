@@ -70,7 +70,7 @@ fn twenty_seeds_use_every_command_and_flag() {
         let flags = it.flags.iter().map(|flag| flag.split('=').next().unwrap_or_default().to_owned());
         used.extend(flags.chain([it.verb.to_owned()]));
     }
-    let all = "--abort-command --add --add-prefix --allow-public --allow-status-change --buffer-requests --check --deadline --detach --force --hold \
+    let all = "--abort-command --add --add-prefix --alerts --allow-public --allow-status-change --buffer-requests --check --deadline --detach --force --hold \
         --ignore-lost-balancers --internal --keep --manual --max-errors --max-hold --max-latency --max-requests \
         --min-drain --min-ready --min-requests --min-unready --no-pin --only --policy --queue --replace --response-timeout --retry --revert --route --route-timeout \
         --skip-tokens --standby --start-timeout --steps --stop-first --tcp-port --tcp-tag --to --wait --yes backup deploy drain \

@@ -66,6 +66,15 @@ impl<'a> From<&'a Command> for CommandV1<'a> {
                 CommandV1::SetPhase { id: id.into(), version: *version, phase: *phase }
             }
             Command::Leave { id } => CommandV1::Leave { id: id.into() },
+            Command::SetSettings {
+                service,
+                change: change @ SettingsChange { alerts_off: Some(off), .. },
+            } => CommandV1::SetSettingsV11 {
+                service: service.as_str().into(),
+                change: change.into(),
+                calls: Cow::Borrowed(&change.calls),
+                alerts_off: *off,
+            },
             Command::SetSettings { service, change } if !change.calls.is_empty() => {
                 CommandV1::SetSettingsV9 {
                     service: service.as_str().into(),
@@ -174,6 +183,14 @@ impl CommandV1<'_> {
             }
             CommandV1::SetSettingsV9 { service, change, calls } => {
                 let change = SettingsChange { calls: calls.into_owned(), ..change.into() };
+                Command::SetSettings { service: ServiceName::new(service)?, change }
+            }
+            CommandV1::SetSettingsV11 { service, change, calls, alerts_off } => {
+                let change = SettingsChange {
+                    calls: calls.into_owned(),
+                    alerts_off: Some(alerts_off),
+                    ..change.into()
+                };
                 Command::SetSettings { service: ServiceName::new(service)?, change }
             }
             CommandV1::Drain { term, id, reg_rev, ready } => {
@@ -366,6 +383,9 @@ impl<'a> From<&'a Outcome> for OutcomeV1<'a> {
             Outcome::Refused(refusal) => OutcomeV1::Refused(*refusal),
             Outcome::Joined => OutcomeV1::Joined,
             Outcome::Left { found } => OutcomeV1::Left { found: *found },
+            Outcome::SettingsSet { settings, revision } if settings.alerts_off => {
+                OutcomeV1::SettingsSetV11 { settings: settings.into(), revision: *revision }
+            }
             Outcome::SettingsSet { settings, revision } if !settings.calls.is_default() => {
                 OutcomeV1::SettingsSetV9 { settings: settings.into(), revision: *revision }
             }
@@ -414,6 +434,9 @@ impl OutcomeV1<'_> {
             }
             OutcomeV1::SettingsSetV7 { settings, revision } => {
                 Outcome::SettingsSet { settings: settings.into(), revision }
+            }
+            OutcomeV1::SettingsSetV11 { settings, revision } => {
+                Outcome::SettingsSet { settings: Settings { alerts_off: true, ..settings.into() }, revision }
             }
             OutcomeV1::SettingsSetV9 { settings, revision } => {
                 Outcome::SettingsSet { settings: settings.into(), revision }

@@ -122,6 +122,9 @@ impl Catalog {
             annotated(owner, None, item).chain(presence)
         });
         let settings = self.settings.iter().map(|(service, settings)| {
+            if settings.alerts_off {
+                return ItemV1::SettingsV11 { service: service.as_str(), settings: settings.into() };
+            }
             if !settings.calls.is_default() {
                 return ItemV1::SettingsV9 { service: service.as_str(), settings: settings.into() };
             }

@@ -131,6 +131,11 @@ pub enum ItemV1<'a> {
         id: &'a str,
         presence: Cow<'a, Presence>,
     },
+    /// Since version 11, and feature level 11. The settings also have `alerts_off`.
+    SettingsV11 {
+        service: &'a str,
+        settings: SettingsV9<'a>,
+    },
 }
 
 #[derive(Serialize, Deserialize)]

@@ -8,10 +8,7 @@ use registry_catalog::{
     Command, Outcome, Proposal, Provenance, Refusal, ServiceName,
     tables::{KEY_SEPARATOR, RowChange, RowWrite, Table},
 };
-use registry_deploys::{
-    engine::{Deploy, Progress, Request, SupervisorReport, Transition},
-    traffic::Recent,
-};
+use registry_deploys::engine::{Deploy, Progress, Request, SupervisorReport, Transition};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 use tracing::{info, warn};
@@ -55,7 +52,7 @@ impl Inner {
             let now = Instant::now().into_std();
             let recent = |service: &ServiceName| {
                 traffic.subscribe(service);
-                Recent { samples: traffic.take(service), is_quiet: traffic.is_quiet(service, now) }
+                traffic.take(service, now)
             };
             let transitions = engine.tick((catalog, tracker), recent, (now, at_ms));
             traffic.retain_subscriptions(|service| engine.is_running(service));
@@ -177,6 +174,7 @@ impl Inner {
                 });
                 read.await
             }
+            DeployCall::States { service, after } => self.states(service.as_ref(), after).await,
             DeployCall::Expired(id) => {
                 self.look(term, |term, _| DeployResponse::Expired(term.tracker.expired_instance(id)))
             }

@@ -13,6 +13,7 @@ use registry_deploys::{
     },
     engine::{Assignment, Deploy, Placement, Progress, Request, RunningCommand, SupervisorReport},
     host_states::{ExpectedHost, HostReport},
+    service_states::ServiceState,
     traffic::{TrafficFilter, TrafficList},
 };
 use serde::{Deserialize, Serialize};
@@ -163,6 +164,8 @@ pub enum DeployCall {
     Placements { service: Option<ServiceName>, after: String },
     /// Returns [`DeployResponse::Expired`].
     Expired(InstanceId),
+    /// Returns [`DeployResponse::States`], from after the name `after`.
+    States { service: Option<ServiceName>, after: String },
 }
 
 /// The result of a [`DeployCall`].
@@ -190,6 +193,10 @@ pub enum DeployResponse {
     Command {
         changed: bool,
         running: Option<RunningCommand>,
+    },
+    States {
+        page: Vec<ServiceState>,
+        more: bool,
     },
 }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use registry_envelope as envelope;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 
 use super::{Call, Coordinator, NodeReport, Reply, Response, decode_reply};
 use crate::consensus::{Error, Member};
@@ -44,26 +44,27 @@ impl Coordinator {
     /// one would move the leadership again.
     pub async fn move_leader(&self, to: Option<u64>) -> Result<(), Error> {
         let header = self.0.consensus.header(0, 0);
-        match header.leader.ok_or(Error::NoLeader)? {
-            leader if leader.id == header.node_id => self.0.consensus.transfer(to).await,
-            leader => self.forward_transfer(&leader, to).await,
-        }
-    }
-
-    /// Asks `leader` to hand over. If it is replaced without a response, its successor decides the result.
-    async fn forward_transfer(&self, leader: &Member, to: Option<u64>) -> Result<(), Error> {
-        let id = leader.id;
+        let leader = header.leader.ok_or(Error::NoLeader)?;
+        let hand_over = async {
+            match leader.id == header.node_id {
+                true => self.0.consensus.transfer(to).await?,
+                false => drop(self.call(&leader, Call::MoveLeader { to }, TRANSFER_TIMEOUT).await?),
+            }
+            sleep(TRANSFER_TIMEOUT).await;
+            Err(Error::Unknown { why: format!("node {} has stepped down, but no node leads yet", leader.id) })
+        };
+        // The leader also steps down if its successor has just died, so only the next leader shows the result.
         let successor = tokio::select! {
             biased;
-            reply = self.call(leader, Call::MoveLeader { to }, TRANSFER_TIMEOUT) => return reply.map(drop),
-            successor = self.0.consensus.await_replacement(id) => successor,
+            successor = self.0.consensus.await_replacement(leader.id) => successor,
+            failure = hand_over => return failure,
         };
-        if to.is_some_and(|to| to != successor) {
-            let why =
-                format!("node {id} did not respond, and node {successor} has become the leader instead");
-            return Err(Error::Unknown { why });
+        match to {
+            Some(to) if to != successor => Err(Error::Unknown {
+                why: format!("node {to} has not taken over, and node {successor} leads instead"),
+            }),
+            _ => Ok(()),
         }
-        Ok(())
     }
 
     pub(super) async fn call(&self, member: &Member, call: Call, limit: Duration) -> Result<Reply, Error> {

@@ -1,6 +1,6 @@
 //! The metrics of services' traffic. They are built for each scrape, so a series ends with its version's history.
 
-use prometheus::{GaugeVec, IntCounterVec, IntGaugeVec, Opts, Registry as Exposition, proto::MetricFamily};
+use prometheus::{GaugeVec, IntCounterVec, Opts, Registry as Exposition, proto::MetricFamily};
 use registry_deploys::traffic::TrafficList;
 
 /// Returns the metrics of the services in `list`.
@@ -15,13 +15,7 @@ pub fn gather(list: &TrafficList) -> Vec<MetricFamily> {
         "95th percentile of the time to the response head in the last minute; only on the leader",
     );
     let latency = GaugeVec::new(latency, LABELS).expect("valid names");
-    let failing = Opts::new(
-        "registry_service_failing",
-        "1 if at least 3 attempts and 5 % of them failed in the last minute; only on the leader",
-    );
-    let failing = IntGaugeVec::new(failing, &["service"]).expect("valid names");
     for service in &list.services {
-        failing.with_label_values(&[service.service.as_str()]).set(service.summary.failing.into());
         for version in &service.versions {
             let labels = [service.service.as_str(), &version.version];
             attempts.with_label_values(&labels).inc_by(version.total.attempts);
@@ -32,8 +26,8 @@ pub fn gather(list: &TrafficList) -> Vec<MetricFamily> {
         }
     }
     let exposition = Exposition::new();
-    let collectors: [Box<dyn prometheus::core::Collector>; 4] =
-        [Box::new(attempts), Box::new(failures), Box::new(latency), Box::new(failing)];
+    let collectors: [Box<dyn prometheus::core::Collector>; 3] =
+        [Box::new(attempts), Box::new(failures), Box::new(latency)];
     for collector in collectors {
         exposition.register(collector).expect("every name is registered once");
     }

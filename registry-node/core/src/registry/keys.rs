@@ -39,11 +39,6 @@ pub struct KeyRead<T> {
 }
 
 impl Registry {
-    /// Returns whether the caller may read at least one key. Records no denial.
-    pub fn has_key_grant(&self) -> bool {
-        self.identity().meets(READ_ANY)
-    }
-
     /// Returns whether the caller may read `key`. Records no denial.
     pub fn may_read_key(&self, key: &str) -> bool {
         self.identity().meets(Need::Keys(Role::KeyRead, Some(key)))

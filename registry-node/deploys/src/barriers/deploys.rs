@@ -104,11 +104,6 @@ impl Tracker {
         expired.filter(|it| Some(it.version.as_str()) != version).map(|it| it.id).collect()
     }
 
-    /// Iterates over the ids of the balancers that have reported, each with its count of the refused requests of `service`.
-    pub fn refused<'a>(&'a self, service: &'a ServiceName) -> impl Iterator<Item = (&'a str, u64)> {
-        self.entries.iter().filter_map(|(id, entry)| Some((id.as_str(), entry.refused(service.as_str())?)))
-    }
-
     /// Whether a balancer forwards TCP connections to `service`, which is being deployed.
     pub fn has_tcp_traffic(&self, service: &ServiceName) -> bool {
         self.connected(service).any(|entry| entry.forwards_tcp(service.as_str()))

@@ -15,8 +15,11 @@ use flux_records::{Placement, host_of_url};
 use registry_catalog::{Catalog, Record, ServiceName, Status, tables::Table};
 use serde::{Deserialize, Serialize};
 
-pub use self::demands::{FileRoute, Target};
-pub(super) use self::supply::{Opinions, Supply};
+pub use self::demands::{FileRoute, Target, stored_targets};
+pub(super) use self::{
+    demands::{Demands, of_routes},
+    supply::{Opinions, Supply},
+};
 use super::Tracker;
 
 /// What needs a ready instance.
@@ -51,6 +54,9 @@ pub struct Shortage {
     pub is_uncertain: bool,
     /// Names the need and the cause.
     pub problem: String,
+    /// What its routes select. Only the leader knows that.
+    #[serde(skip)]
+    pub targets: BTreeSet<Target>,
 }
 
 /// The routes of one service that have no instance.
@@ -72,7 +78,7 @@ impl Tracker {
         service: Option<&ServiceName>,
         hosts: &BTreeSet<String>,
     ) -> Vec<Shortage> {
-        let mut demands = demands::of_routes(self, catalog, service);
+        let mut demands = of_routes(self, catalog, service);
         let is_there = |record: &Record| hosts.contains(record.spec.address());
         let records = match service {
             Some(service) => catalog.list(Some(service)),
@@ -97,7 +103,7 @@ impl Tracker {
     }
 
     pub(super) fn supply(&self, catalog: &Catalog, service: &ServiceName) -> Supply {
-        let demands = demands::of_routes(self, catalog, Some(service)).remove(service).unwrap_or_default();
+        let demands = of_routes(self, catalog, Some(service)).remove(service).unwrap_or_default();
         Supply::new(&Opinions::new(self), catalog, service, demands)
     }
 
@@ -109,14 +115,13 @@ impl Tracker {
             let mut unserved = Vec::new();
             let is_paused = catalog.table(Table::Pauses).get(service.as_str()).is_some();
             if !is_paused && !catalog.versions(&service).orders.stops_old {
-                unserved = Supply::new(&opinions, catalog, &service, demands).shortages(|_| false, &[]);
-                unserved.retain(|it| it.need == Need::Route && !it.is_uncertain);
+                unserved = Supply::new(&opinions, catalog, &service, demands).unserved();
             }
             let count = unserved.iter().map(|it| it.routes).sum();
             let problem = unserved.into_iter().next().map(|it| it.problem).unwrap_or_default();
             UnservedRoutes { service, count, problem }
         };
-        demands::of_routes(self, catalog, None).into_iter().map(describe).collect()
+        of_routes(self, catalog, None).into_iter().map(describe).collect()
     }
 }
 
@@ -160,6 +165,7 @@ pub fn placement_shortages(
             is_loss: true,
             is_uncertain: need == Need::HeldRequests,
             problem: problem.to_owned(),
+            targets: BTreeSet::new(),
         })
     };
     let mut shortages = Vec::from_iter(leaving.into_iter().filter_map(shortage));

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Instant};
 
 use flux_records::{Cause, ExpiredInstance, Notice, NoticeKey, Topic, json_only, participant::FEED_FEATURE};
 use registry_catalog::{
-    Catalog, Record,
+    Catalog, Record, ServiceName,
     tables::{KEY_SEPARATOR, Table},
 };
 use serde::{Deserialize, Serialize};
@@ -236,7 +236,11 @@ impl Entry {
         self.served.as_ref().map_or(&NONE, |served| &served.details)
     }
 
-    fn notices<'a>(&'a self, topic: Topic, service: Option<&'a str>) -> impl Iterator<Item = &'a Notice> {
+    pub(super) fn notices<'a>(
+        &'a self,
+        topic: Topic,
+        service: Option<&'a str>,
+    ) -> impl Iterator<Item = &'a Notice> {
         self.served.iter().flat_map(move |served| served.notices(topic, service)).map(|(notice, _)| notice)
     }
 
@@ -261,12 +265,31 @@ impl Entry {
         }
     }
 
-    /// Returns its count of the refused requests of `service`, or `None` until it has reported.
-    pub(super) fn refused(&self, service: &str) -> Option<u64> {
-        match self.served.as_ref()?.find(|| Notice::Refused { service: service.to_owned(), count: 0 }) {
-            Some(Notice::Refused { count, .. }) => Some(*count),
-            _ => Some(0),
-        }
+    /// Iterates over the refusals that `extension` adds to its totals. The first report to a leader only sets the totals.
+    fn new_refusals(&self, extension: &Extension) -> impl Iterator<Item = (ServiceName, u64)> {
+        extension.notices.iter().filter_map(|notice| {
+            let Notice::Refused { service, count: total } = notice else { return None };
+            let last = match self.served.as_ref()?.find(|| notice.clone()) {
+                // A lower total has started again.
+                Some(Notice::Refused { count, .. }) if count <= total => *count,
+                _ => 0,
+            };
+            let service = ServiceName::new(service).ok().filter(|service| self.sends_to(service))?;
+            (*total > last).then_some((service, total - last))
+        })
+    }
+
+    /// Returns whether it has said that it serves stored routes.
+    pub(super) fn takes_routes(&self) -> bool {
+        self.served.iter().flat_map(|served| &served.tables).any(|(table, _)| *table == Table::Routes)
+    }
+
+    /// Iterates over the keys with `prefix` of the stored routes that it cannot serve, each with the reason.
+    pub(super) fn failed_routes(&self, prefix: &str) -> impl Iterator<Item = (&str, &str)> {
+        let problems =
+            self.served.iter().flat_map(|served| served.problems(Table::Routes, prefix.to_owned()));
+        let failed = problems.filter(|(_, problem)| problem.kind == ProblemKind::Failed);
+        failed.map(|(key, problem)| (key.as_str(), problem.reason.as_str()))
     }
 
     /// Whether it forwards TCP connections to `service`. It says so only during a deploy.
@@ -365,6 +388,10 @@ impl Tracker {
         }
         let result = acknowledge(self)?;
         if let Some(entry) = self.entries.get_mut(&ack.id).filter(|_| result.0 == Receipt::Accepted) {
+            for (service, count) in extension.iter().flat_map(|extension| entry.new_refusals(extension)) {
+                let total = self.refusals.entry(service).or_default();
+                *total = total.saturating_add(count);
+            }
             let mut changed = false;
             if ack.base_seq == 0 || extension.is_none() {
                 changed = entry.served.take().is_some();
@@ -375,6 +402,12 @@ impl Tracker {
             self.version += u64::from(changed);
         }
         Ok(result)
+    }
+
+    /// Returns how many requests of each service the participants have refused since the last call. Call it after each
+    /// acknowledgement.
+    pub fn take_refusals(&mut self) -> BTreeMap<ServiceName, u64> {
+        std::mem::take(&mut self.refusals)
     }
 
     /// Returns the state of a barrier, with a reason for each participant that has not confirmed.

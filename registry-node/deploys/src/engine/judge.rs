@@ -1,8 +1,10 @@
-//! Decides from counts of requests whether the new version is worse than the old one.
+//! Decides from counts of requests whether the new version is worse than the old one, or clearly better.
 //!
 //! Each rule has two levels. *Proof* rolls a deploy back. *Doubt* needs far less, and only keeps it from going on.
+//! `lead` has the rules for an old version that fails.
 
 mod failures;
+mod lead;
 mod likelihood;
 mod measured;
 mod statuses;

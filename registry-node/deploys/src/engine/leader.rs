@@ -14,9 +14,10 @@ use registry_catalog::{
 
 use super::{
     assignment::assign,
+    exits::Exits,
     fleet::Fleet,
     hosts::{expect_supervisors, survey},
-    placements::{self, Silences},
+    placements::{self, Copies, Silences},
     queue::Queues,
     record::{DeployKind, HISTORY_MAX},
     running::{DeployView, Output, Progress, RunningDeploy},
@@ -81,6 +82,7 @@ pub struct Engine {
     /// When this leader first saw each version that is on standby.
     standbys: BTreeMap<ServiceName, Duration>,
     silences: Silences,
+    exits: Exits,
     queues: Queues,
 }
 
@@ -147,6 +149,7 @@ impl Engine {
             self.asking.insert(service.clone());
         }
         self.silences.hear(service, &report.host);
+        self.exits.hear(service, report, now);
         if !report.state.output.is_empty()
             && report.deploy_id > 0
             && report.deploy_id == catalog.versions(service).latest
@@ -199,8 +202,26 @@ impl Engine {
         }
         let after = after.split_once(KEY_SEPARATOR).unwrap_or((after, ""));
         let services = services.into_iter().filter(move |service| service.as_str() >= after.0);
-        let all = services.flat_map(move |service| placements::describe(self.fleet(state, &service)));
-        all.filter(move |it| (it.service.as_str(), it.host.as_str()) > after)
+        let all = services.flat_map(move |service| self.copies(state, &service));
+        let placed = all.filter(|copies| copies.is_expected).map(|copies| copies.placement);
+        placed.filter(move |it| (it.service.as_str(), it.host.as_str()) > after)
+    }
+
+    /// Describes the copies of `service` on each host.
+    pub(crate) fn copies(&self, state: (&Catalog, &Tracker), service: &ServiceName) -> Vec<Copies> {
+        placements::describe(self.fleet(state, service), &self.exits)
+    }
+
+    /// Iterates over the services that have a supervisor, or have just lost one. It may repeat a name.
+    pub(crate) fn supervised_services(&self) -> impl Iterator<Item = &ServiceName> {
+        self.supervisors.keys().chain(self.exits.services())
+    }
+
+    /// Returns the services in the `--uses` of the supervisors of `service`.
+    pub(crate) fn used_by(&self, service: &ServiceName) -> BTreeSet<ServiceName> {
+        let supervisors = self.supervisors.get(service).into_iter().flat_map(Supervisors::values);
+        let names = supervisors.flat_map(|supervisor| &supervisor.report.state.uses);
+        names.filter_map(|name| ServiceName::new(name).ok()).filter(|name| name != service).collect()
     }
 
     /// Returns the service and the host of each supervisor that reports.
@@ -305,7 +326,7 @@ impl Engine {
     ) -> Vec<Transition> {
         let now = self.read_clock(instant);
         self.sync(catalog);
-        self.forget_supervisors(now);
+        self.forget_supervisors(catalog, now);
         self.queues.expire(now);
         let (mut transitions, standbys) = (Vec::new(), std::mem::take(&mut self.standbys));
         for (service, (rows, run)) in &mut self.active {
@@ -318,9 +339,10 @@ impl Engine {
             self.standbys.extend(rows.versions.orders.standby().map(|_| (service.clone(), since)));
             let next = upkeep::step(rows, fleet, now - since).or_else(|| {
                 let hosts = survey(fleet, &rows.versions, rows.running()?);
-                let Recent { samples, is_quiet } = recent(service);
-                let view = DeployView { fleet, hosts: &hosts, is_quiet, now, instant, at_ms };
-                run.step(rows, &view, &samples, unfit(tracker, rows))
+                let recent = recent(service);
+                let view =
+                    DeployView { fleet, hosts: &hosts, is_quiet: recent.is_quiet, now, instant, at_ms };
+                run.step(rows, &view, &recent, unfit(tracker, rows))
             });
             transitions.extend(next.map(|(name, rows)| Transition {
                 name,
@@ -356,7 +378,7 @@ impl Engine {
         }
     }
 
-    fn forget_supervisors(&mut self, now: Duration) {
+    fn forget_supervisors(&mut self, catalog: &Catalog, now: Duration) {
         if now < self.swept + STALL {
             return;
         }
@@ -368,6 +390,11 @@ impl Engine {
             !supervisors.is_empty()
         });
         (self.supervisor_count, self.swept) = (supervisors.values().map(Supervisors::len).sum(), now);
+        let reports = |service: &ServiceName, host: &str| {
+            let mut known = supervisors.get(service).into_iter().flat_map(Supervisors::values);
+            known.any(|supervisor| supervisor.report.host == host && !supervisor.is_absent(now))
+        };
+        self.exits.expire(catalog, reports, now);
         self.supervisors = supervisors;
     }
 }

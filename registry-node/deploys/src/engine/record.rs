@@ -83,6 +83,14 @@ pub struct DeployPlan {
         skip_serializing_if = "json_only::is_default"
     )]
     pub has_default_holds: bool,
+    /// Whether the caller has asked for `stop_first`, so that `--before-deploy` waits until the old copies have stopped. The
+    /// command of a service that always stops first may need the running program.
+    #[serde(
+        default,
+        deserialize_with = "json_only::deserialize",
+        skip_serializing_if = "json_only::is_default"
+    )]
+    pub stops_before_command: bool,
 }
 
 impl Default for DeployPlan {
@@ -103,6 +111,7 @@ impl Default for DeployPlan {
             ignores_lost: false,
             declines_standby: false,
             has_default_holds: false,
+            stops_before_command: false,
         }
     }
 }
@@ -243,6 +252,18 @@ pub struct Findings {
     pub new: [Responses; 2],
     /// Whether doubt has extended the current stage.
     pub doubted: [bool; 2],
+    /// Set once the old version has clearly failed requests that the new one serves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lead: Option<Lead>,
+}
+
+/// The requests of one kind and one period, which show that the new version is the better one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lead {
+    /// The old version's requests.
+    pub old: Tally,
+    /// The new version's requests.
+    pub new: Tally,
 }
 
 /// One deploy of a service.
@@ -332,6 +353,20 @@ pub struct Deploy {
     /// The hosts that stopped reporting during the deploy, and that a note names.
     #[serde(default, deserialize_with = "json_only::deserialize", skip_serializing_if = "Vec::is_empty")]
     pub vanished: Vec<String>,
+    /// The name of the actor's token, or empty.
+    #[serde(
+        default,
+        deserialize_with = "json_only::deserialize",
+        skip_serializing_if = "json_only::is_default"
+    )]
+    pub identity: String,
+    /// Whether a host has been told to run `--before-deploy` after the old copies had stopped.
+    #[serde(
+        default,
+        deserialize_with = "json_only::deserialize",
+        skip_serializing_if = "json_only::is_default"
+    )]
+    pub has_assigned_command: bool,
 }
 
 impl Deploy {
@@ -351,7 +386,7 @@ impl Deploy {
     }
 
     /// Returns whether the new release has other code than the old one, and so needs `--before-deploy`.
-    pub(super) fn changes_code(&self) -> bool {
+    pub(crate) fn changes_code(&self) -> bool {
         self.kind == DeployKind::Version || self.has_new_image
     }
 
@@ -372,6 +407,33 @@ impl Deploy {
             && self.stage().phase == Phase::Steps
             && !self.is_renewal()
             && self.stages.iter().any(|stage| stage.phase == Phase::Trial)
+    }
+
+    /// Returns how long the current stage lasts at least. Only the last step has a hold while the old version fails.
+    pub(super) fn planned_hold(&self) -> Duration {
+        let is_last = (self.stage().phase, self.stage().share) == (Phase::Steps, 100);
+        match self.skips_holds || (self.findings.lead.is_some() && !is_last) {
+            true => Duration::ZERO,
+            false => Duration::from_millis(self.plan.hold_ms.into()),
+        }
+    }
+
+    /// Returns the phase and the share that follow the current stage of an undecided deploy.
+    pub(super) fn next_stage(&self) -> (Phase, u32) {
+        let (current, DeployPlan { steps, manual, min_requests, .. }) = (self.stage(), &self.plan);
+        let first = steps.first().copied().unwrap_or(100);
+        let has_gate = *manual || *min_requests > 0;
+        let hurries = self.findings.lead.is_some() && !has_gate;
+        match current.phase {
+            _ if self.kind != DeployKind::Version && !self.is_renewal() => (Phase::Finishing, 100),
+            Phase::Steps if current.share >= 100 => (Phase::Finishing, 100),
+            _ if self.skips_holds || self.is_direct() || hurries => (Phase::Steps, 100),
+            // The copies of the first host get their part of all requests, which no share describes.
+            Phase::Starting if self.is_renewal() => (Phase::Trial, 0),
+            Phase::Starting => (Phase::Trial, first),
+            Phase::Trial => (Phase::Steps, first),
+            _ => (Phase::Steps, steps.iter().copied().find(|step| *step > current.share).unwrap_or(100)),
+        }
     }
 
     /// Returns the number of requests that the new version has had in the stages that have ended.

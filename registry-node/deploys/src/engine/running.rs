@@ -3,7 +3,6 @@
 mod evidence;
 mod finish;
 pub(super) mod hold;
-mod refusals;
 mod renewal;
 mod start;
 mod view;
@@ -21,7 +20,6 @@ pub(super) use self::view::DeployView;
 use self::{
     evidence::Evidence,
     hold::{Hold, Verdict},
-    refusals::Refusals,
     view::{BARRIER_MAX, Decision, Next, time_out, with_detail},
 };
 use super::{
@@ -34,7 +32,7 @@ use super::{
 };
 use crate::{
     barriers::{Barrier, Readiness, State},
-    traffic::{Sample, Tally},
+    traffic::{Recent, Tally},
 };
 
 /// The least interval between two changes of the reason for which a deploy waits.
@@ -101,7 +99,8 @@ pub(super) struct RunningDeploy {
     /// When the last step last had a host without ready new copies.
     last_incomplete: Duration,
     evidence: Evidence,
-    refusals: Refusals,
+    /// The requests that the balancers have refused in this stage.
+    refused: u64,
     /// See [`Hold::inherited`].
     inherited: [bool; 2],
     /// The calls that the balancers have cut.
@@ -125,7 +124,7 @@ impl RunningDeploy {
         &mut self,
         rows: &ServiceDeploys,
         view: &DeployView<'_>,
-        samples: &[Sample],
+        Recent { samples, refused, .. }: &Recent,
         unfit: Option<String>,
     ) -> Option<(&'static str, ServiceDeploys)> {
         let deploy = rows.running()?;
@@ -144,7 +143,7 @@ impl RunningDeploy {
         }
         self.cut +=
             samples.iter().filter_map(|it| it.counts.observations.as_ref()).map(|it| it.cut).sum::<u64>();
-        self.refusals.update(view.fleet);
+        self.refused += refused;
         if deploy.undoes == 0 && view.fleet.tracker.has_tcp_traffic(&rows.service) {
             self.note("on TCP ports only the connections were judged, not the responses in them".to_owned());
         }
@@ -163,7 +162,10 @@ impl RunningDeploy {
         }
         hosts.sort_by(|a, b| (a.state, &a.name).cmp(&(b.state, &b.name)));
         let next = match (has_trial, deploy.outcome) {
-            (true, None) => self.decide(rows, deploy, view, unfit),
+            (true, None) => match self.decide(rows, deploy, view, unfit) {
+                Next::Apply(Decision::RollBack(reason)) => self.roll_back(deploy, view, reason),
+                next => next,
+            },
             (true, Some(_)) => self.wind_down(rows, deploy, view),
             (false, None) => Next::Apply(Decision::RollBack(migrate::WITHOUT_TRIAL.to_owned())),
             (false, Some(_)) => Next::Apply(Decision::End),
@@ -188,7 +190,7 @@ impl RunningDeploy {
         }
         self.progress = Progress { id: deploy.id, stages: deploy.stages.len(), ..Progress::default() };
         (self.began, self.last_healthy, self.confirmed) = (view.now, view.now, None);
-        (self.last_unblocked, self.refusals.in_stage) = (view.now, 0);
+        (self.last_unblocked, self.refused) = (view.now, 0);
         self.inherited = deploy.findings.doubted;
         self.barrier = view.fleet.catalog.settings().revision();
         self.evidence.restart(view.now);
@@ -198,7 +200,7 @@ impl RunningDeploy {
     pub fn close_stage(&self, deploy: &mut Deploy) {
         if (self.progress.id, self.progress.stages) == (deploy.id, deploy.stages.len()) {
             self.evidence.whole().close_stage(deploy);
-            deploy.refused += self.refusals.in_stage;
+            deploy.refused += self.refused;
             self.notes.iter().for_each(|note| deploy.note(note.clone()));
             self.vanished.iter().for_each(|host| deploy.note_vanished(host));
         }
@@ -271,6 +273,17 @@ impl RunningDeploy {
             Decision::RecordDoubt(kind) => {
                 rows.latest().findings.doubted[kind] = true;
                 "record_doubt"
+            }
+            Decision::RecordLead(lead) => {
+                let deploy = rows.latest();
+                deploy.findings.lead = Some(lead);
+                deploy.note(format!("only the last step has a hold, because {}", lead.describe(deploy)));
+                "record_lead"
+            }
+            Decision::RunCommand(task) => {
+                rows.latest().has_assigned_command = true;
+                rows.versions.orders.assigned = Some(task);
+                "before_deploy"
             }
             Decision::AwaitPromotion(reason) => {
                 let deploy = rows.latest();
@@ -366,6 +379,20 @@ impl RunningDeploy {
         }
     }
 
+    /// Rolls the deploy back, unless the old version fails more than the new one. Then a person must choose.
+    fn roll_back(&self, deploy: &Deploy, view: &DeployView<'_>, reason: String) -> Next {
+        let can_stay = deploy.undoes == 0 && view.present().any(|host| any_healthy(&host.new));
+        match self.evidence.whole().cost_of_rollback(deploy).filter(|_| can_stay) {
+            None => Next::Apply(Decision::RollBack(reason)),
+            Some(_) if deploy.skips_holds => Next::Apply(Decision::Advance),
+            Some(_) if deploy.awaits_promotion => Next::WaitFor("a promotion or a rollback".to_owned()),
+            Some(cost) => Next::Apply(Decision::AwaitPromotion(clip(format!(
+                "it is not rolled back, because {}, although {reason}",
+                cost.describe(deploy)
+            )))),
+        }
+    }
+
     /// Checks whether the balancers have the shares of this stage.
     fn confirm(&mut self, deploy: &Deploy, view: &DeployView<'_>) -> Shares {
         if self.confirmed.is_none() && !deploy.is_renewal() {
@@ -411,8 +438,12 @@ impl RunningDeploy {
         if deploy.undoes > 0 {
             return Next::Apply(Decision::Advance);
         }
-        let planned =
-            if deploy.skips_holds { Duration::ZERO } else { Duration::from_millis(plan.hold_ms.into()) };
+        if deploy.findings.lead.is_none()
+            && let Some(lead) = self.evidence.whole().lead(deploy)
+        {
+            return Next::Apply(Decision::RecordLead(lead));
+        }
+        let planned = deploy.planned_hold();
         // The balancers cannot see the requests inside a TCP connection.
         let is_quiet = view.is_quiet && !view.fleet.tracker.has_tcp_traffic(view.fleet.service);
         let hold = if is_quiet && deploy.holds_only_for_requests() {

@@ -2,9 +2,11 @@
 
 mod judge;
 mod lost;
+mod migrations;
 mod orders;
 mod renewals;
 mod stages;
+mod states;
 mod supervisor;
 mod transitions;
 
@@ -23,7 +25,7 @@ use registry_catalog::{
 use super::*;
 use crate::{
     barriers::{Acknowledgement, Extension, Obstacle, ObstacleKind, Tracker},
-    traffic::{Counts, Sample, Tally},
+    traffic::{Batch, Counts, Recent, Sample, Tally, TrafficLog},
 };
 
 const TICK: Duration = Duration::from_millis(100);
@@ -33,6 +35,7 @@ struct World {
     catalog: Catalog,
     tracker: Tracker,
     engine: Engine,
+    traffic: TrafficLog,
     now: Instant,
     seq: u64,
     /// The supervisors by name.
@@ -48,7 +51,9 @@ struct World {
     applies_settings: bool,
     is_connected: bool,
     notices: Vec<Notice>,
+    /// The counts that the engine has not taken, and how many of them `traffic` has.
     samples: Vec<Sample>,
+    recorded: usize,
     is_quiet: bool,
 }
 
@@ -88,6 +93,7 @@ impl World {
         let (catalog, now) = (Catalog::default(), Instant::now());
         let mut world = World {
             tracker: Tracker::new(&catalog, LOST_AFTER, now, 0),
+            traffic: TrafficLog::new(&catalog, now, 0),
             catalog,
             engine: Engine::default(),
             now,
@@ -103,6 +109,7 @@ impl World {
             is_connected: true,
             notices: Vec::new(),
             samples: Vec::new(),
+            recorded: 0,
             is_quiet: false,
         };
         world.apply(Command::SetFeatureLevel { level: registry_catalog::FEATURE_LEVEL });
@@ -139,6 +146,7 @@ impl World {
     fn change_leader(&mut self) {
         (self.tracker, self.engine) =
             (Tracker::new(&self.catalog, LOST_AFTER, self.now, 0), Engine::default());
+        self.traffic = TrafficLog::new(&self.catalog, self.now, 0);
     }
 
     /// Returns the id of the deploy that the request concerns, and whether it changed anything.
@@ -208,8 +216,16 @@ impl World {
             self.acknowledge();
         }
         self.tracker.tick(self.now);
-        let recent = |_: &ServiceName| crate::traffic::Recent {
-            samples: std::mem::take(&mut self.samples),
+        let refused = self.tracker.take_refusals().into_values().sum();
+        if refused > 0 {
+            self.traffic.record_refusals(&self.catalog, &web(), refused, self.now);
+        }
+        let unseen = self.samples[std::mem::replace(&mut self.recorded, self.samples.len())..].to_vec();
+        self.traffic.record("lb", Batch { number: self.seq, age: Duration::ZERO, samples: unseen }, self.now);
+        self.traffic.tick(self.now);
+        let recent = |_: &ServiceName| Recent {
+            refused,
+            samples: self.samples.drain(..std::mem::take(&mut self.recorded)).collect(),
             is_quiet: self.is_quiet,
         };
         for Transition { writes, .. } in

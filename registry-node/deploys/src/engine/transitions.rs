@@ -226,18 +226,7 @@ impl ServiceDeploys {
     /// Begins the next stage of an undecided deploy. After the last step, it records the new version.
     pub(super) fn advance(&mut self, at_ms: u64) {
         let deploy = self.latest();
-        let (current, steps) = (deploy.stage(), &deploy.plan.steps);
-        let first = steps.first().copied().unwrap_or(100);
-        let (phase, share) = match current.phase {
-            _ if deploy.kind != DeployKind::Version && !deploy.is_renewal() => (Phase::Finishing, 100),
-            Phase::Steps if current.share >= 100 => (Phase::Finishing, 100),
-            _ if deploy.skips_holds || deploy.is_direct() => (Phase::Steps, 100),
-            // The copies of the first host get their part of all requests, which no share describes.
-            Phase::Starting if deploy.is_renewal() => (Phase::Trial, 0),
-            Phase::Starting => (Phase::Trial, first),
-            Phase::Trial => (Phase::Steps, first),
-            _ => (Phase::Steps, steps.iter().copied().find(|step| *step > current.share).unwrap_or(100)),
-        };
+        let (phase, share) = deploy.next_stage();
         deploy.stages.push(stage(phase, share, at_ms));
         deploy.awaits_promotion = false;
         deploy.reason.clear();
@@ -351,5 +340,8 @@ fn key(service: &ServiceName, id: u64) -> String {
 }
 
 fn actor(cause: &Provenance) -> String {
-    clip(if cause.why.is_empty() { cause.by.to_string() } else { format!("{}: {}", cause.by, cause.why) })
+    let Provenance { by, why, identity, .. } = cause;
+    let token = if identity.is_empty() { String::new() } else { format!(" (token {identity})") };
+    let reason = if why.is_empty() { String::new() } else { format!(": {why}") };
+    clip(format!("{by}{token}{reason}"))
 }

@@ -24,6 +24,20 @@ pub struct Tally {
 }
 
 impl Tally {
+    /// The least failure share of something that is failing.
+    pub const FAILING_SHARE: f64 = 0.05;
+    /// The least number of its failures, so that one error in a quiet minute raises no alarm.
+    const FAILING_COUNT: u64 = 3;
+
+    /// Returns whether at least 3 attempts and 5 % of them have failed.
+    pub fn is_failing(self) -> bool {
+        self.failures >= Tally::FAILING_COUNT && self.failure_share() >= Tally::FAILING_SHARE
+    }
+
+    pub(crate) fn has_only_failures(self) -> bool {
+        self.failures > 0 && self.failures == self.attempts
+    }
+
     /// Returns the failed fraction from 0 to 1, or 0 without attempts.
     pub fn failure_share(self) -> f64 {
         self.failures as f64 / self.attempts.max(1) as f64

@@ -1,4 +1,4 @@
-//! Describes the traffic of the last minute, and decides what counts as failing.
+//! Describes the traffic of the last minute.
 
 use std::time::{Duration, Instant};
 
@@ -8,20 +8,12 @@ use serde::{Deserialize, Serialize};
 use super::{
     Service, TrafficLog,
     counts::{Counts, Tally},
+    failures::is_current,
     window::{Point, STEP, WINDOW, first_step},
 };
 
 /// The maximum number of instances in a list, which keeps it below gRPC's usual limit of 4 MiB.
 pub const LISTED_INSTANCES_MAX: usize = 5_000;
-
-/// The least failure share of something that is failing.
-const FAILING_SHARE: f64 = 0.05;
-/// The least number of its failures, so that one error in a quiet minute raises no alarm.
-const FAILING_COUNT: u64 = 3;
-
-fn is_failing(tally: Tally) -> bool {
-    tally.failures >= FAILING_COUNT && tally.failure_share() >= FAILING_SHARE
-}
 
 /// Selects what [`TrafficLog::list`] returns.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -159,29 +151,28 @@ impl Listing<'_> {
         for (label, version) in &service.versions {
             let counts = version.history.recent.sum(self.step);
             // Searching the catalog is worth its cost only for a version that has failed.
-            let is_registered = counts.total().failures == 0
-                || self.catalog.list(Some(name)).iter().any(|record| record.spec.version == **label);
+            let is_registered = counts.total().failures == 0 || is_current(self.catalog, name, label);
             if is_registered {
                 of_registered += counts.total();
             }
             sum.merge(&counts);
             versions.push(VersionTraffic {
                 version: label.clone(),
-                summary: Summary::new(&counts, period, is_registered && is_failing(counts.total())),
+                summary: Summary::new(&counts, period, is_registered && counts.total().is_failing()),
                 total: version.total,
                 history: if self.filter.history { version.history.points() } else { Vec::new() },
             });
             for (id, window) in &version.instances {
                 let total = window.total(self.step);
-                if (is_failing(total) || self.filter.instances && total.attempts > 0)
+                if (total.is_failing() || self.filter.instances && total.attempts > 0)
                     && self.admit(name, label, id)
                 {
-                    let summary = Summary::new(&window.sum(self.step), period, is_failing(total));
+                    let summary = Summary::new(&window.sum(self.step), period, total.is_failing());
                     instances.push(InstanceTraffic { id: id.clone(), version: label.clone(), summary });
                 }
             }
         }
-        let summary = Summary::new(&sum, period, is_failing(of_registered));
+        let summary = Summary::new(&sum, period, of_registered.is_failing());
         ServiceTraffic { service: name.clone(), summary, versions, instances }
     }
 

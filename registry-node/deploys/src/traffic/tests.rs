@@ -109,8 +109,8 @@ fn a_subscriber_gets_each_count_once_even_beyond_the_limits() {
     leader.log.subscribe(&web());
     assert!(leader.record(vec![sample("a", "new", 2, 1)]));
     assert!(leader.record(vec![sample("a", "new", 3, 0)]));
-    assert_eq!(leader.log.take(&web()), [sample("a", "new", 5, 1)]);
-    assert!(leader.log.take(&web()).is_empty());
+    assert_eq!(leader.log.take(&web(), leader.now).samples, [sample("a", "new", 5, 1)]);
+    assert!(leader.log.take(&web(), leader.now).samples.is_empty());
     let list = leader.list();
     assert_eq!((list.more, list.services[0].versions.len()), (true, VERSIONS_MAX));
     leader.log.retain_subscriptions(|_| false);

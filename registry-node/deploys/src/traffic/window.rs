@@ -92,6 +92,12 @@ impl History {
         has_recent || !self.older.is_empty()
     }
 
+    /// Iterates over the steps, each with its attempts.
+    pub fn tallies(&self) -> impl Iterator<Item = (u32, Tally)> {
+        let recent = self.recent.0.iter().map(|(step, counts)| (*step, counts.total()));
+        self.older.iter().map(|point| (point.step, point.tally)).chain(recent)
+    }
+
     pub fn points(&self) -> Vec<Point> {
         let recent = self.recent.0.iter().map(|(step, counts)| Point::new(*step, counts));
         self.older.iter().copied().chain(recent).collect()

@@ -20,7 +20,6 @@ use registry_formats::consul::{
     quote,
     txn::explain,
 };
-use tracing::warn;
 
 use super::{
     Consul,
@@ -71,13 +70,9 @@ async fn read(State(consul): State<Consul>, call: Call, uri: Uri) -> Result<Resp
     {
         return Ok(redirect(&clean, &uri));
     }
-    if call.registry.has_key_grant() {
-        let Answer { header, value: found } =
-            Box::pin(fetch(&consul, &call, &key, call.consistency()?, query.blocking()?)).await?;
-        return Ok(respond_at(found.index, &header, query, present(query, key, found.value)));
-    }
-    note_missing_grant(&consul, &call, &key);
-    blocking::respond_unchanging(&consul, query, StatusCode::NOT_FOUND.into_response()).await
+    let Answer { header, value: found } =
+        Box::pin(fetch(&consul, &call, &key, call.consistency()?, query.blocking()?)).await?;
+    Ok(respond_at(found.index, &header, query, present(query, key, found.value)))
 }
 
 /// Returns whether the caller can read something at exactly this path. The native API can write a key such as `a//b`,
@@ -135,21 +130,6 @@ fn present(query: &Query, key: Key, mut entries: Vec<Arc<Entry>>) -> Response {
         (headers, Bytes::from_owner(entries[0].value.clone())).into_response()
     } else {
         json_list(entries, |out, entry| serde_json::to_writer(out, &Pair::of(entry)))
-    }
-}
-
-/// Such a caller reads 404, because clients such as Fabio watch optional keys. Others then start without their
-/// configuration and report nothing, so the node counts and logs these reads.
-fn note_missing_grant(consul: &Consul, call: &Call, key: &str) {
-    let reads = consul.metrics.consul_key_read();
-    if consul.0.key_warning.is_due() {
-        consul.0.key_warning.restart();
-        warn!(
-            key = %quote(key),
-            client = call.peer.map(tracing::field::display),
-            reads,
-            "a client without a grant for keys reads Consul's key-value store, and sees it as empty: give it kv-read:PREFIX"
-        );
     }
 }
 

@@ -3,13 +3,78 @@
 use proto::registry::v1 as pb;
 use registry_catalog::check_name;
 use registry_core::{access, registry::Error};
-use registry_deploys::barriers::{Need, REMOVE_AFTER};
+use registry_deploys::{
+    barriers::{Need, REMOVE_AFTER},
+    service_states::{Cause, Problem, ServiceState, State},
+};
 
 use super::client::Client;
 use crate::api::convert::{header, invalid, service_filter};
 
 /// The most addresses in one request.
 const HOSTS_MAX: usize = 256;
+
+pub async fn list_service_states(
+    request: pb::ListServiceStatesRequest,
+    client: Client,
+) -> Result<pb::ListServiceStatesResponse, Error> {
+    let answer =
+        Box::pin(client.registry.service_states(service_filter(request.service)?, request.after)).await?;
+    let (page, next) = answer.value;
+    let convert = |from: ServiceState| pb::ServiceState {
+        service: from.service.to_string(),
+        state: state(from.state).into(),
+        problems: from.problems.into_iter().map(problem).collect(),
+        alerts_off: from.alerts_off,
+    };
+    let services = page.into_iter().map(convert).collect();
+    Ok(pb::ListServiceStatesResponse { header: Some(header(&answer.header)), services, next })
+}
+
+pub(super) fn state(from: State) -> pb::service_state::State {
+    use pb::service_state::State as To;
+    match from {
+        State::Idle => To::Idle,
+        State::Ok => To::Ok,
+        State::Warning => To::Warning,
+        State::Unknown => To::Unknown,
+        State::Paused => To::Paused,
+        State::Stopped => To::Stopped,
+        State::Degraded => To::Degraded,
+        State::Failing => To::Failing,
+    }
+}
+
+pub(super) fn problem(from: Problem) -> pb::ServiceProblem {
+    use pb::service_problem::Cause as To;
+    let cause = match from.cause {
+        Cause::Pause => To::Pause,
+        Cause::NoBalancer => To::NoBalancer,
+        Cause::Dependency => To::Dependency,
+        Cause::Crash => To::Crash,
+        Cause::Hang => To::Hang,
+        Cause::FailedCheck => To::FailedCheck,
+        Cause::MissingCopy => To::MissingCopy,
+        Cause::RejectedRoute => To::RejectedRoute,
+        Cause::ClosedPort => To::ClosedPort,
+        Cause::NoInstance => To::NoInstance,
+        Cause::Expired => To::Expired,
+        Cause::Overload => To::Overload,
+        Cause::FailedRequests => To::FailedRequests,
+        Cause::Deploy => To::Deploy,
+        Cause::DifferentSetup => To::DifferentSetup,
+        Cause::NewLeader => To::NewLeader,
+    };
+    pb::ServiceProblem {
+        cause: cause.into(),
+        state: state(from.state).into(),
+        message: from.message,
+        remedy: from.remedy,
+        hosts: from.hosts.into_iter().collect(),
+        instances: from.instances.into_iter().collect(),
+        output: from.output,
+    }
+}
 
 pub async fn list_losses(
     request: pb::ListLossesRequest,

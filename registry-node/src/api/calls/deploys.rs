@@ -46,17 +46,17 @@ pub async fn list_participants(
 pub async fn wait_ready(request: pb::WaitReadyRequest, client: Client) -> Result<pb::BarrierResponse, Error> {
     let (id, reachable_only) = (InstanceId::new(request.id)?, request.reachable_only);
     let barrier = Barrier::Ready { id, reg_rev: reg_rev(request.reg_rev), reachable_only };
-    wait_for(barrier, request.deadline_ms, request.by, client).await
+    wait_for(barrier, request.deadline_ms, (request.by, String::new()), client).await
 }
 
 async fn wait_for(
     barrier: Barrier,
     deadline_ms: Option<u32>,
-    by: String,
+    (by, why): (String, String),
     client: Client,
 ) -> Result<pb::BarrierResponse, Error> {
-    let by = client.caller(by, String::new())?.by;
-    let wait = client.registry.wait_for(barrier, convert::deadline(deadline_ms)?, by);
+    let caller = client.caller(by, why)?;
+    let wait = client.registry.wait_for(barrier, convert::deadline(deadline_ms)?, (caller.by, caller.why));
     client.until_shutdown(Box::pin(wait)).await.map(convert::verdict)
 }
 
@@ -85,5 +85,5 @@ pub async fn wait_settings(
     client: Client,
 ) -> Result<pb::BarrierResponse, Error> {
     let barrier = Barrier::Settings { revision: request.settings_revision };
-    wait_for(barrier, request.deadline_ms, request.by, client).await
+    wait_for(barrier, request.deadline_ms, (request.by, request.why), client).await
 }

@@ -43,6 +43,8 @@ pub(super) fn bind(served: &mut Served) {
     served.rest::<v1::ListAbsentBalancersRequest, v1::ListAbsentBalancersResponse, _>(&calls::AVAILABILITY_LIST_ABSENT_BALANCERS, availability::list_absent_balancers, Reads::Nothing);
     served.grpc::<v1::ListLossesRequest, v1::ListLossesResponse, _>(&calls::AVAILABILITY_LIST_LOSSES, availability::list_losses);
     served.rest::<v1::ListLossesRequest, v1::ListLossesResponse, _>(&calls::AVAILABILITY_LIST_LOSSES, availability::list_losses, Reads::All);
+    served.grpc::<v1::ListServiceStatesRequest, v1::ListServiceStatesResponse, _>(&calls::AVAILABILITY_LIST_SERVICE_STATES, availability::list_service_states);
+    served.rest::<v1::ListServiceStatesRequest, v1::ListServiceStatesResponse, _>(&calls::AVAILABILITY_LIST_SERVICE_STATES, availability::list_service_states, Reads::All);
     served.grpc::<v1::ReportBackupRequest, v1::ReportBackupResponse, _>(&calls::BACKUPS_REPORT_BACKUP, backups::report_backup);
     served.rest::<v1::ReportBackupRequest, v1::ReportBackupResponse, _>(&calls::BACKUPS_REPORT_BACKUP, backups::report_backup, Reads::All);
     served.grpc::<v1::HistoryRequest, v1::InstanceHistoryResponse, _>(&calls::CATALOG_INSTANCE_HISTORY, catalog::instance_history);

@@ -2,6 +2,7 @@
 //! blocking thread. `listing` combines the stored routes with the balancers' reports.
 
 mod listing;
+mod state;
 
 use flux_records::Topic;
 use flux_routes::{Shorthand, StoredRoute};
@@ -123,7 +124,13 @@ pub async fn list_routes(
     response
         .warnings
         .extend(incomplete.map(|name| format!("{name} reports more than can be listed: select one service")));
-    response.routes = client.registry.run_blocking(move || listing::entries(&rows, &reports, &query)).await?;
+    let states = state::read(&client.registry, service).await?;
+    let describe = move || {
+        let mut routes = listing::entries(&rows, &reports, &query);
+        routes.iter_mut().for_each(|route| state::add(route, &states));
+        routes
+    };
+    response.routes = client.registry.run_blocking(describe).await?;
     Ok(response)
 }
 

@@ -55,6 +55,7 @@ pub async fn update_settings(
         previous_traffic: (request.clear_previous_traffic || has_previous).then_some(previous),
         internal: request.internal,
         max_requests: request.max_requests,
+        alerts_off: request.alerts_off,
     };
     change.validate()?;
     let caller = client.caller(request.by, request.why)?;

@@ -14,7 +14,7 @@ const CONDITIONS: [&str; 4] = ["reg_rev", "expected_revision", "dry_run", "beats
 const READ_CONDITIONS: [&str; 2] = ["at", "at_revision"];
 
 /// Fields without which a call still succeeds, but does something else. A body that misspells one is rejected.
-const CRITICAL: [&str; 21] = [
+const CRITICAL: [&str; 22] = [
     "reg_rev",
     "expected_revision",
     "client",
@@ -29,6 +29,7 @@ const CRITICAL: [&str; 21] = [
     "min_drain_ms",
     "internal",
     "max_requests",
+    "alerts_off",
     "response_timeout_ms",
     "retry",
     "add_prefix",

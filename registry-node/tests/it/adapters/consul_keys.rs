@@ -212,21 +212,10 @@ async fn grants_limit_keys_and_sessions() {
             (&format!("PUT kv/a/1?release={id}&token={other}"), "", 403, denied),
             (&format!("PUT session/destroy/{id}?token={other}"), "", 403, denied),
             (&format!("PUT kv/a/1?token={reader}"), "", 403, denied),
+            (&format!("GET kv/a/1?token={reader}"), "", 403, denied),
         ],
     )
     .await;
-
-    let token_file = adapters.files.as_ref().expect("the cluster has tokens").path().join("root.token");
-    let doctor = format!("doctor --token-file {}", token_file.display());
-    assert!(!ctl(&adapters, &doctor).await.0.contains("key-value"));
-    for _ in 0..3 {
-        assert_eq!(get(base, &format!("kv/a/1?token={reader}")).await.status, 404);
-    }
-    let (report, _) = ctl(&adapters, &doctor).await;
-    assert!(report.contains("3 reads of Consul's key-value store"), "{report}");
-    let node = &adapters.cluster.nodes[0];
-    node.until_logged("kv-read:PREFIX").await;
-    assert_eq!(node.log().matches("key-value store").count(), 1);
 
     let path = format!("kv/a/1?token={own}&");
     let query = block(&adapters, 0, &path, index(&get(base, &path).await)).await;

@@ -28,7 +28,7 @@ function startWorker(host) {
 test("a worker is listed with its deploys, and its lost host is named", async ({ page }) => {
   for (const host of ["127.0.0.2", "127.0.0.3"]) startWorker(host);
   await open(page, cluster.nodes[0]);
-  await expect(row(page, "jobs")).toContainText(/running.*2 of 2 workers ready.*v1/);
+  await expect(row(page, "jobs")).toContainText(/ok.*2 of 2 workers ready.*v1/);
   await expect(page.locator(".tiles")).toContainText("none needs attention");
 
   await cluster.api("POST", "/v1/services/jobs/restart", { hold_ms: 1000 });
@@ -42,7 +42,7 @@ test("a worker is listed with its deploys, and its lost host is named", async ({
 
   supervisors[1].kill("SIGKILL");
   await open(page, cluster.nodes[0]);
-  await expect(row(page, "jobs")).toContainText(/copies missing.*127\.0\.0\.3: its supervisor is stopped.*1 of 2 workers/);
+  await expect(row(page, "jobs")).toContainText(/degraded.*127\.0\.0\.3: its supervisor is stopped.*1 of 2 workers/);
   await expect(page.locator(".tiles")).toContainText("1 needs attention");
   await follow(row(page, "jobs").getByRole("link"));
   await expect(row(region(page, "Hosts"), "127.")).toHaveText([/0\.3no ready copy.*0 of 1/, /0\.2ready.*1 of 1/]);
@@ -58,7 +58,7 @@ test("a worker is listed with its deploys, and its lost host is named", async ({
 test("services without instances are listed with their problems, as text", async ({ page }) => {
   await cluster.api("PUT", "/v1/services/shop/routes", { routes: ["shop.example.com"] });
   await open(page, cluster.nodes[0]);
-  await expect(row(page, "shop")).toContainText(/no instances.*the route shop\.example\.com\/ has no instance/);
+  await expect(row(page, "shop")).toContainText(/failing.*no balancer is connected/);
   const report = { host: HOSTILE, seq: 1, knownRevision: 99, copies: [{ version: "v1", state: "FAILED", detail: HOSTILE }] };
   await expect(async () => {
     await cluster.api("PUT", `/v1/services/${encodeURIComponent(HOSTILE)}/followers/one`, report);
@@ -66,7 +66,7 @@ test("services without instances are listed with their problems, as text", async
   }).toPass();
   await expect(page.locator(".tiles")).toContainText("2 need attention");
   await checkAccessibility(page, "missing-copies");
-  await follow(row(page, "no ready copy").getByRole("link"));
+  await follow(row(region(page, "All services"), "no ready copy").getByRole("link"));
   await expect(region(page, "Hosts")).toContainText(escaped(HOSTILE));
   await checkAccessibility(page, "missing-copies-service");
 });

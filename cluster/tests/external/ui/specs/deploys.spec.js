@@ -14,7 +14,7 @@ test("a manual deploy is promoted, and then rolled back", async ({ page, cluster
   await checkAccessibility(page, "deploy-list");
 
   await open(page, cluster.nodes[0], "services?state=needs+attention");
-  await expect(row(page, "deploy waiting")).toContainText(/^releaseddeploy waitingpromote v2 or roll it back/);
+  await expect(row(page, service)).toContainText(/^releasedwarningdeploy 1, to v2, waits because/);
   await checkAccessibility(page, "deploy-waiting");
 
   await open(page, cluster.nodes[0], `services/${service}`);
@@ -32,7 +32,7 @@ test("a manual deploy is promoted, and then rolled back", async ({ page, cluster
   await expect(region(page, "Result")).toContainText(new RegExp(`promoted by web interface: looks fine.*to stop: ${old.id}`));
 
   await open(page, cluster.nodes[0], `services/${service}`);
-  await expect(page.locator(".heading .pill")).not.toHaveText("deploy waiting");
+  await expect(page.locator(".heading .pill")).toHaveText("ok");
   await open(page, cluster.nodes[0], `deploys/${service}`);
   await button(page, "Roll back").click();
   await confirm(page, "it is not");

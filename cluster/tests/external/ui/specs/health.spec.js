@@ -16,7 +16,7 @@ test("an unhealthy instance shows its protocol and its failing check, and can be
     await expect(row(page, "db@").locator(".pill.warn")).toHaveText("warning");
     await expect(row(page, "db@")).toContainText("disk at 90%");
     await open(page, node);
-    await expect(row(page, "db").locator(".pill.warn")).toHaveText("1 with a warning");
+    await expect(row(page, "db").locator(".pill.warn")).toHaveText("warning");
     await open(page, node, "instances");
 
     await agent("check/update/service:db", { Status: "critical", Output: HOSTILE });

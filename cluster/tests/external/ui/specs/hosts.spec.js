@@ -102,10 +102,10 @@ test("a service and its instances name a drained host, and the command that resu
   await hosts.registryctl("alpha", "hosts", "drain", "web");
   await expect(hostRow(page, "web")).toContainText(new RegExp(`web${web}drainedby \\S`));
   await expect(hostRow(page, "alpha")).toContainText("ready");
-  await expect(page.locator(".heading .pill")).toHaveText("up");
+  await expect(page.locator(".heading .pill")).toHaveText("ok");
   await checkAccessibility(page, "drained-service");
   await open(page, hosts);
-  await expect(region(page, "All services").locator("tbody tr")).toHaveText([/^webup/]);
+  await expect(region(page, "All services").locator("tbody tr")).toHaveText([/^webok/]);
 
   await open(page, hosts, "services/web");
   await follow(row(region(page, "Instances"), web).getByRole("link"));

@@ -10,7 +10,7 @@ test("routes show their owner, address and state, and can be searched", async ({
     await set("blog", { routes: ["blog.example.com", "example.com/blog"] });
     await set(HOSTILE, { routes: [JSON.stringify({ match: { host: "guarded.example.com" }, policy: "absent" })] });
     await open(page, cluster.nodes[0], "routes");
-    await expect(row(page, "blog.example.com")).toContainText(/blog.*registry.*served/);
+    await expect(row(page, "blog.example.com")).toContainText(/blog.*registry.*ok.*loaded/);
     await expect(row(page, "guarded.example.com")).toContainText(escaped(HOSTILE));
     await expect(row(page, "guarded.example.com")).toContainText(/failed.*absent/);
     await checkAccessibility(page, "routes");
@@ -34,11 +34,11 @@ test("a paused or stopped service is not shown as healthy", async ({ page, clust
   try {
     await set({ state: "paused", maxHoldMs: 20_000 });
     await open(page, cluster.nodes[0]);
-    await expect(row(page, "hello")).toContainText(/paused.*requests wait for up to 20 s/);
+    await expect(row(page, "hello")).toContainText(/paused.*20/);
     await set({ state: "stopped", message: HOSTILE });
     await open(page, cluster.nodes[0], "services/hello");
     await expect(page.locator(".heading .pill.warn")).toHaveText("stopped");
-    await expect(page.locator(".facts")).toContainText(`requests get 503: ${escaped(HOSTILE)}`);
+    await expect(region(page, "Problems")).toContainText(escaped(HOSTILE));
   } finally {
     await set({ state: "running" });
   }

@@ -78,4 +78,8 @@ test("a limited token sees only its services and actions, until it is revoked", 
   await expect(region(page, "At each balancer")).toContainText("No balancer has joined");
   expect(urls.filter((url) => url.includes(token))).toEqual([]);
   expect(denied).toEqual([]);
+
+  await open(page, node, "instances/shop-web-1");
+  await expect(region(page, "History")).not.toContainText("Loading");
+  await expect(page.getByRole("main")).not.toContainText(/shop-web(?!-1)/);
 });

@@ -27,7 +27,7 @@ test("a service that passes its health checks but fails requests is red, and its
     await expect(traffic).toContainText("No balancer has reported a request");
     await send(10);
     await open(page, cluster.nodes[0]);
-    await expect(row(page, "shop")).toContainText(/in rotation.*\/s · 0% failed · p95/);
+    await expect(row(page, "shop")).toContainText(/ok.*\/s · 0% failed · p95/);
 
     await register("broken", HOSTILE, 500);
     await send(20);
@@ -40,9 +40,10 @@ test("a service that passes its health checks but fails requests is red, and its
     await expect(row(region(page, "Instances"), "broken")).toContainText(/failing.*10 of 10 requests failed/);
     await expect(traffic.getByRole("listitem").filter({ hasText: escaped(HOSTILE) })).toContainText("100% failed");
     const failed = traffic.getByRole("img", { name: /^Failed.* 100%.*v1 0%/ });
-    await expect(failed.locator(".line-0")).toHaveAttribute("d", /^M[\d.]+ 0\.00/);
-    await expect(failed.locator(".line-1")).toHaveAttribute("d", /^M[\d.]+ 100\.00/);
-    expect(await failed.locator(".line-0").evaluate((path) => path instanceof SVGPathElement)).toBe(true);
+    await expect(failed.locator('.line-0 path:not([d=""])')).toHaveAttribute("d", /^M[\d.]+ 0\.00/);
+    await expect(failed.locator('.line-1 path:not([d=""])')).toHaveAttribute("d", /^M[\d.]+ 100\.00/);
+    await expect(failed.locator(".line-1 .dots")).toHaveCSS("stroke-dasharray", "none");
+    expect(await failed.locator(".line-0 .dots").evaluate((path) => path instanceof SVGPathElement)).toBe(true);
     await expect(traffic.getByRole("img")).toHaveCount(3);
     await checkAccessibility(page, "traffic");
 

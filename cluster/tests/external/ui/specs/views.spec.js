@@ -24,13 +24,13 @@ test("the root URL leads to the interface, under a strict content security polic
 
 test("services and instances update live, and show why a balancer sends no traffic", async ({ page, cluster, register }) => {
   await open(page, cluster.nodes[0]);
-  await expect(row(page, "hello")).toContainText("in rotation");
+  await expect(row(page, "hello")).toContainText(/^hellook/);
   await register("shop-1", { service: "shop", version: "v1", zone: "north" });
   await register("shop-2", { service: "shop", version: "v1", status: "MAINTENANCE" });
   const sick = await register("hello-sick", { service: "hello", version: "v2", tags: ["canary"], by: "deploy 42", health: 503 });
   await expect(row(page, "shop")).toContainText("1 up, 1 maintenance");
   await expect(row(page, "shop")).toContainText("v1 ×2");
-  await expect(row(page, "hello")).toContainText(/1 not ready.*lb-\d: .*503/);
+  await expect(row(page, "hello")).toContainText(/warning.*hello-sick is out of rotation.*503/);
   await expect(region(page, "Recent changes")).toContainText("hello-sick registered");
   await checkAccessibility(page, "services");
 

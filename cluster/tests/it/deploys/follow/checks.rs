@@ -25,3 +25,26 @@ fn check_waits_for_a_cold_copy_and_refuses_404_unless_that_is_allowed() {
         site.deploy(0, "shop --allow-status-change").await;
     });
 }
+
+#[test]
+fn check_refuses_500_where_the_old_copy_responds_with_404() {
+    with_cluster(one_node("follow_api"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version shop1").await;
+        let output = site.deploy(7, "errors").await;
+        assert!(output.contains("the check of / got 500, but from shop1 it got 404"), "{output}");
+    });
+}
+
+#[test]
+fn reload_refuses_403_unless_that_is_allowed() {
+    with_cluster(one_node("follow_login"), async |cluster| {
+        let site = Site::start(cluster, 1, "--version good1").await;
+        std::fs::write(site.path("login"), "").unwrap();
+        let reload = format!("reload {}", site.hosts[0].id().unwrap());
+        site.expect(1, &reload).await;
+        assert!(site.log(0).contains(
+            "got 403, but the old copy passes it; if that is intended, give --allow-status-change"
+        ));
+        site.expect(0, &format!("{reload} --allow-status-change")).await;
+    });
+}

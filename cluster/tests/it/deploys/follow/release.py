@@ -12,11 +12,13 @@ cold     fails its first 3 requests
 loop     redirects every page to itself
 shop     has only the page /login at shop.test, which needs the cookie that the redirect from / sets
 lock     works, unless another copy runs
+dated    fails every request once the file $MARKS/migrated exists
 worker   has no port
 caller   serves / by calling its own service at $WEB_URL
 
 GET /download and GET /until-close do not end, GET /report takes 36 s, and GET /file and GET /export 42 s. GET /large has 64 MB.
-The program creates the file VERSION.first in the directory $MARKS at its first request.
+The program creates the file VERSION.first in the directory $MARKS at its first request. If the file login is there
+at its start, every page gets 403.
 """
 
 import fcntl
@@ -33,6 +35,7 @@ VERSION = sys.argv[1]
 BEHAVIOUR = VERSION.rstrip("0123456789")
 FAILURE_SHARES = {"errors": (1, 1), "posts": (0, 0.3), "flaky": (0.2, 0.2)}.get(BEHAVIOUR, (0, 0))
 REQUESTS = itertools.count()
+NEEDS_LOGIN = "MARKS" in os.environ and Path(os.environ["MARKS"], "login").exists()
 
 
 class Handler(BaseHTTPRequestHandler):
@@ -70,6 +73,8 @@ class Handler(BaseHTTPRequestHandler):
             direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
             with direct.open(os.environ["WEB_URL"] + "/api", timeout=20) as response:
                 self.respond(response.status)
+        elif NEEDS_LOGIN:
+            self.respond(403)
         elif BEHAVIOUR == "loop":
             self.respond(301, ("Location", f"https://{self.headers['Host']}{self.path}"))
         elif BEHAVIOUR == "shop" and (self.headers["Host"], self.path) == ("shop.test", "/"):
@@ -90,7 +95,8 @@ class Handler(BaseHTTPRequestHandler):
         if number == 20 and BEHAVIOUR == "dies":
             os._exit(4)
         is_cold = number < 3 and BEHAVIOUR == "cold"
-        self.respond(500 if is_cold or random.random() < failure_share else 200)
+        is_broken = BEHAVIOUR == "dated" and Path(os.environ["MARKS"], "migrated").exists()
+        self.respond(500 if is_cold or is_broken or random.random() < failure_share else 200)
 
     def respond(self, status: int, *headers: tuple[str, str]) -> None:
         self.send_response(status)

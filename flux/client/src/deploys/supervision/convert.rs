@@ -35,7 +35,13 @@ pub(super) fn set_report(to: &mut wire::FollowRequest, from: SupervisorState) {
         health,
         hang_ms,
         hung_copies,
+        last_crash,
+        frozen_copies,
+        uses,
     } = from.bounded();
+    to.last_crash = last_crash;
+    to.frozen_copies = frozen_copies;
+    to.uses = uses;
     to.health = health.into_iter().map(health_report).collect();
     to.hang_ms = hang_ms;
     to.hung_copies = hung_copies;

@@ -30,6 +30,9 @@ pub(crate) struct Entry {
     pub name: String,
     pub state: State,
     pub expires_ms: Option<u64>,
+    /// The length of the validity period of an automatic certificate.
+    #[serde(skip)]
+    pub lifetime_ms: Option<u64>,
     pub next_attempt_ms: Option<u64>,
     pub last_error: Option<String>,
     pub warning: Option<String>,
@@ -125,6 +128,7 @@ impl Overview {
                     name: name.to_owned(),
                     state,
                     expires_ms,
+                    lifetime_ms: None,
                     next_attempt_ms,
                     last_error,
                     warning,
@@ -147,6 +151,8 @@ fn file_expiry(name: &str, reports: &[BalancerReport]) -> Option<u64> {
 fn entry(key: String, status: Status, reports: &[BalancerReport], now_ms: u64) -> Entry {
     let Status { name, directory, certificate, next_attempt_ms, holder, forced, last_error, warning, .. } =
         status;
+    let lifetime_ms =
+        certificate.as_ref().map(|summary| summary.expires_ms.saturating_sub(summary.starts_ms));
     let expires_ms = certificate.map(|certificate| certificate.expires_ms).max(file_expiry(&name, reports));
     let reported = reports
         .iter()
@@ -167,6 +173,7 @@ fn entry(key: String, status: Status, reports: &[BalancerReport], now_ms: u64) -
         name,
         state,
         expires_ms,
+        lifetime_ms,
         next_attempt_ms: is_used.then_some(next_attempt_ms),
         last_error: last_error.filter(|_| is_used),
         warning: warning.filter(|_| is_used),

@@ -17,7 +17,7 @@ pub(crate) const DEPLOY_HELP: &str = "Examples:
 
 Each host of the service starts the new version beside the old one and checks it. One host goes before the others. At first the new version gets only GET and HEAD requests, which are repeated on the old version if they fail. It then gets a growing percentage of all requests. The registry completes the deploy even if this command ends.
 
-Exit codes: 0 promoted, 7 rolled back, 8 waiting for `promote` or `rollback`, 6 refused, 4 refused because balancers are lost.";
+Exit codes: 0 promoted, 7 rolled back, 8 waiting for `promote` or `rollback`, 3 no such service, 6 refused, 4 refused because balancers are lost.";
 
 pub(crate) const RESTART_HELP: &str = "Examples:
   registryctl restart web
@@ -30,7 +30,7 @@ pub(crate) const ROLLBACK_HELP: &str = "Examples:
   registryctl rollback web --to v1
   registryctl rollback web --abort-command
 
-The command exits with 0 once the rollback is complete, and with 7 if the earlier version starts on too few hosts or no host has a ready copy. Repeating it, or running it after an automatic rollback, changes nothing.";
+The command exits with 0 once the rollback is complete, and with 7 if the earlier version starts on too few hosts or no host has a ready copy. Repeating it, or running it after an automatic rollback, changes nothing. It exits with 6 if the deploy has found that the earlier version fails, unless --to names that version.";
 
 #[derive(Debug, Args)]
 pub struct Start {
@@ -70,7 +70,8 @@ pub struct Start {
     /// is immediate [default: that of `install`, or 0s].
     #[arg(long, value_name = "DURATION", value_parser = duration, conflicts_with = "stop_first")]
     standby: Option<Duration>,
-    /// Hold the requests and stop the old version before the new one starts, for a program that cannot run twice.
+    /// Hold the requests, and stop the old version before --before-deploy runs and the new version starts. Use it for a
+    /// migration that breaks the old version, or a program that cannot run twice.
     #[arg(long, conflicts_with = "steps")]
     stop_first: bool,
     /// First send this directory through `ssh` to the service's hosts, as the release's files.

@@ -106,8 +106,7 @@ async fn report(
                 ),
             );
         }
-        // A repeated return prints its result again.
-        if !session.output.json && deploy.undoes == 0 {
+        if !session.output.json && (deploy.undoes == 0 || deploy.outcome == Some(DeployOutcome::Promoted)) {
             session.print(&format!("{}\n", printable(&text)))?;
             return Ok(change.current_version);
         }

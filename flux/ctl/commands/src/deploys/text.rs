@@ -173,7 +173,7 @@ pub(super) fn row(deploy: &Deploy) -> Vec<String> {
         (DeployPhase::Done, _) => "promoted".to_owned(),
         _ => "running".to_owned(),
     };
-    let Deploy { service, id, from_version, to_version, by, .. } = deploy.clone();
+    let Deploy { service, id, from_version, to_version, by, identity, .. } = deploy.clone();
     vec![
         service,
         id.to_string(),
@@ -181,7 +181,7 @@ pub(super) fn row(deploy: &Deploy) -> Vec<String> {
         to_version,
         state,
         time(began_at_ms(deploy)),
-        by,
+        if identity.is_empty() { by } else { format!("{by} (token {identity})") },
         detail(deploy),
     ]
 }

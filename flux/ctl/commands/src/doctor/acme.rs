@@ -9,7 +9,8 @@ use crate::certs::overview::{Entry, Overview, State};
 /// The most names that get a finding of their own.
 const NAMED_MAX: usize = 20;
 
-/// A certificate that cannot be renewed is a problem once it has less than this time left.
+/// A certificate that cannot be renewed is a problem once it has less than this time left, and less than a sixth of its
+/// lifetime. Some last only 160 hours.
 const URGENT_MS: u64 = 7 * 86_400_000;
 
 /// Returns no finding for a cluster without automatic certificates or expired files.
@@ -21,9 +22,10 @@ pub(super) fn judge(overview: &Overview, now_ms: u64) -> Vec<Finding> {
         message,
         remedy: remedy.into(),
     };
-    let urgency =
-        |expiry: u64| if expiry < now_ms + URGENT_MS { Severity::Problem } else { Severity::Warning };
-    let of_entry = |Entry { name, state, expires_ms, last_error, .. }: &Entry| {
+    let of_entry = |Entry { name, state, expires_ms, lifetime_ms, last_error, .. }: &Entry| {
+        let urgent_ms = lifetime_ms.map_or(URGENT_MS, |lifetime| URGENT_MS.min(lifetime / 6));
+        let urgency =
+            |expiry: u64| if expiry < now_ms + urgent_ms { Severity::Problem } else { Severity::Warning };
         let error = last_error.as_deref()?;
         let retry = format!(
             "fix that, and run `{renew}` to skip the back-off",

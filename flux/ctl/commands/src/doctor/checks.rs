@@ -128,24 +128,7 @@ pub(super) fn judge(cluster: &Observations) -> Vec<Finding> {
         }
         report.findings
     };
-    checks.iter().flat_map(run).chain(key_reads(cluster)).collect()
-}
-
-/// Reports reads of keys that got 404 without a lookup. Most clusters serve no Consul clients, so there is no finding otherwise.
-fn key_reads(cluster: &Observations) -> Option<Finding> {
-    let reads = cluster.responding().filter_map(|(_, facts)| facts.metric("registry_consul_key_reads_total"));
-    let reads = reads.sum::<f64>() as usize;
-    (reads > 0).then(|| Finding {
-        check: "consul", about: About::Cluster,
-        severity: Warning,
-        message: format!(
-            "clients have made {} of Consul's key-value store without a grant for keys, or on a node of an earlier \
-             release, so Spring Cloud Consul Config and similar clients run without their configuration",
-            count(reads, "read")
-        ),
-        remedy: "give those clients a token with kv-read:PREFIX; the nodes' logs name the keys and the clients"
-            .to_owned(),
-    })
+    checks.iter().flat_map(run).collect()
 }
 
 impl Report {

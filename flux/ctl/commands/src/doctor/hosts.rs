@@ -1,9 +1,8 @@
-//! Finds the hosts whose balancer the registry does not hear from, although the roster lists none as silent, and a
-//! site that has routes but no balancer left.
+//! Finds the hosts whose balancer the registry does not hear from, although the roster lists none as silent.
 
 use std::collections::BTreeMap;
 
-use flux_client::{ParticipantInfo, ParticipantState};
+use flux_client::ParticipantState;
 use flux_input::command;
 use flux_records::drain::HostDrain;
 use flux_session::Session;
@@ -50,31 +49,6 @@ pub(super) async fn examine(session: &Session<'_>, drained: &BTreeMap<String, Ho
             message,
             remedy,
         });
-    }
-    // A drain or a removal excuses the absence of one balancer, but not that of the last.
-    let is_excused = |balancer: &ParticipantInfo| match balancer.state {
-        ParticipantState::Stopped => true,
-        ParticipantState::Lost => drained.contains_key(&balancer.name),
-        _ => false,
-    };
-    let has_balancer = roster.value.iter().any(|entry| entry.service.is_empty() && !is_excused(entry));
-    if findings.is_empty() && !hosts.is_empty() && !has_balancer {
-        let routes =
-            Box::pin(session.client.routes(None)).await.map(|answer| answer.value.routes).unwrap_or_default();
-        findings.extend(routes.iter().find(|route| !route.definition.is_empty()).map(|route| {
-            Finding {
-                check: "balancers",
-                about: About::LossOfAny,
-                severity: Severity::Problem,
-                message: format!(
-                    "no balancer runs, so the route {} of {} is not served",
-                    route.name, route.service
-                ),
-                remedy:
-                    "run `systemctl start flux-balancer` on a host, or add a host with the role `balancer`"
-                        .to_owned(),
-            }
-        }));
     }
     findings
 }

@@ -1,5 +1,4 @@
-//! Finds the instances that are served although they have expired, those that an operator has taken out, and the
-//! hosts that are drained.
+//! Finds the instances that an operator has taken out, and the hosts that are drained.
 
 use std::collections::BTreeMap;
 
@@ -13,31 +12,14 @@ use flux_session::output::time;
 
 use super::checks::{About, Finding, Severity, count};
 use crate::drains;
-use crate::expired::Served;
 
 /// The number of instances that a finding names.
 const NAMED_MAX: usize = 5;
 
 /// Returns no finding if the registry cannot be read, which other checks report.
-pub(super) async fn examine(
-    client: &Client,
-    expired: &[Served],
-    drained: &BTreeMap<String, HostDrain>,
-) -> Vec<Finding> {
+pub(super) async fn examine(client: &Client, drained: &BTreeMap<String, HostDrain>) -> Vec<Finding> {
     let listed = Box::pin(client.list(None)).await.map(|answer| answer.value).unwrap_or_default();
     let mut findings = Vec::new();
-    for (service, ids) in by_service(expired.iter().map(|it| (&it.instance.service, &it.instance.id))) {
-        let own = expired.iter().filter(|served| served.instance.service == service);
-        let addresses = own.map(|served| flux_records::host_of_url(&served.instance.url).to_owned());
-        findings.push(Finding {
-            check: "instances", about: About::LossOfAll(addresses.collect()),
-            severity: Severity::Problem,
-            message: format!("{service} has {} expired and still serving: {}", count(ids.len(), "instance"), name(&ids)),
-            remedy: "the balancers drop them once `keepExpired` has passed, so check that their supervisors run, reach the \
-                     registry and have a valid token; `registryctl deregister ID` takes one out of service now"
-                .to_owned(),
-        });
-    }
     findings.extend(drained.iter().map(|(host, drain)| {
         Finding {
             check: "instances",

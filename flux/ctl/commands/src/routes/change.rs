@@ -35,10 +35,12 @@ pub(crate) struct ChangeFlags {
     /// with the keys of the route reference.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["policy", "strip_prefix", "buffer_requests", "route_timeout"])]
     routes_file: Option<PathBuf>,
-    /// Keep the service's other routes, which --route and --routes-file would otherwise remove. A route with the same
-    /// match keeps the options that the command does not name.
+    /// Keep the service's other routes. A route with the same match keeps the options that the command does not name.
     #[arg(long, requires = "routes")]
     pub(crate) add: bool,
+    /// Remove the routes that --route does not name. Without --add or --replace, --route refuses to remove one.
+    #[arg(long, requires = "routes", conflicts_with = "add")]
+    replace: bool,
     /// Allow routes on a host that belongs to another service. It needs the grant operate for both services.
     #[arg(long, requires = "routes")]
     share_host: bool,
@@ -47,7 +49,7 @@ pub(crate) struct ChangeFlags {
     #[arg(long)]
     pub(crate) allow_public: bool,
     /// Check the routes and print what would change.
-    #[arg(long, requires = "routes", conflicts_with_all = ["wait", "min_ready", "min_drain", "traffic", "internal", "max_requests", "tcp_port", "tcp_tag", "response_timeout", "retry", "add_prefix"])]
+    #[arg(long, requires = "routes", conflicts_with_all = ["wait", "min_ready", "min_drain", "traffic", "internal", "max_requests", "alerts", "tcp_port", "tcp_tag", "response_timeout", "retry", "add_prefix"])]
     pub(crate) dry_run: bool,
 }
 
@@ -59,7 +61,7 @@ pub(crate) struct Change<'a> {
     request: RoutesChange,
     /// Whether the request only adds routes. The registry then skips a route instead of refusing it.
     only_adds: bool,
-    /// Whether the user may have expected the other routes to stay.
+    /// Whether the user may have expected a route to keep its options.
     suggests_add: bool,
     /// The name of each stored route that loses options, and their description.
     losses: Vec<(String, String)>,
@@ -118,13 +120,16 @@ impl ChangeFlags {
                 losses.push((old.name().to_owned(), lost.join(", ")));
             }
         }
+        let suggests_add = !self.add && !routes.is_empty() && self.routes_file.is_none();
+        if suggests_add && !self.replace {
+            refuse_removal(service, &listed, &routes)?;
+        }
         let others = if self.add { others_to_repeat(service, listed, &routes) } else { Some(Vec::new()) };
         let given = routes.iter().map(StoredRoute::json);
         let request = match &others {
             Some(others) => RoutesChange::replace(given.chain(others.iter().map(String::as_str))),
             None => RoutesChange::add_missing(given).add_removed(),
         };
-        let suggests_add = !self.add && !routes.is_empty() && self.routes_file.is_none();
         let request = if self.share_host { request.share_host() } else { request };
         let request = if self.allow_public { request.allow_public() } else { request };
         let hosts = routes.iter().flat_map(StoredRoute::hosts).map(ToString::to_string).collect();
@@ -161,6 +166,23 @@ impl ChangeFlags {
         }
         Ok(new)
     }
+}
+
+/// Fails if one of the `listed` routes matches requests that none of the `given` ones names.
+fn refuse_removal(service: &str, listed: &[RouteInfo], given: &[StoredRoute]) -> Result<(), CliError> {
+    let kept = BTreeSet::from_iter(given.iter().flat_map(StoredRoute::matches));
+    let stays = |info: &RouteInfo| {
+        let old = StoredRoute::from_json(service, &info.definition);
+        old.is_ok_and(|old| old.matches().iter().all(|one| kept.contains(one)))
+    };
+    let removed = Vec::from_iter(listed.iter().filter(|info| !stays(info)).map(|info| &info.name));
+    if removed.is_empty() {
+        return Ok(());
+    }
+    Err(CliError::Refused {
+        what: format!("--route would remove these routes of {service}: {}", some_of(removed.into_iter())),
+        hint: "give --add to keep them, or --replace to remove them; nothing was changed".to_owned(),
+    })
 }
 
 fn has_policy(route: &StoredRoute) -> bool {
@@ -296,12 +318,6 @@ impl Change<'_> {
             session.log("with --add, a route keeps the options that the command does not name");
         }
         result.warnings.iter().for_each(|warning| session.log(&format!("warning: {warning}")));
-        if self.suggests_add && !result.removed.is_empty() {
-            session.log(&format!(
-                "--route replaces all routes of {}; with --add, the others stay",
-                self.service
-            ));
-        }
     }
 
     async fn send(&self, client: &Client, request: RoutesChange) -> Result<RoutesChanged, CliError> {

@@ -36,6 +36,7 @@ impl Record {
         let drain = humantime::format_duration(settings.min_drain);
         let mut text = format!("min-ready {}, min-drain {drain}", settings.min_ready);
         text.extend((settings.max_requests > 0).then(|| format!(", max-requests {}", settings.max_requests)));
+        text.extend(settings.alerts_off.then_some(", alerts off"));
         text.extend(settings.internal.then_some(", internal"));
         let calls = describe(&settings.calls).into_iter();
         text.extend(

@@ -93,8 +93,9 @@ fn plan_settings(
             set = command!("registryctl service set {} --internal=false", service),
         ));
     }
-    let values =
-        |it: &ServiceSettings| (it.min_ready, it.min_drain, it.max_requests, it.internal || was_internal);
+    let values = |it: &ServiceSettings| {
+        (it.min_ready, it.min_drain, it.max_requests, it.internal || was_internal, it.alerts_off)
+    };
     let mut calls = current.map(|it| it.calls.clone()).unwrap_or_default().change_to(&saved.calls);
     if was_internal && !saved.internal {
         // Its callers still need the port.
@@ -112,6 +113,8 @@ fn plan_settings(
     if !is_kept {
         (change.min_ready, change.min_drain) = (Some(saved.min_ready), Some(saved.min_drain));
         change.max_requests = Some(saved.max_requests).filter(|max| *max != max_requests);
+        change.alerts_off =
+            Some(saved.alerts_off).filter(|off| *off != current.is_some_and(|it| it.alerts_off));
         change.calls = calls;
     }
     Ok(change)

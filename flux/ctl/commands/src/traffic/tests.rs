@@ -32,6 +32,14 @@ fn traffic() -> [ServiceTraffic; 1] {
     [web]
 }
 
+fn states() -> States {
+    let mut problem = wire::ServiceProblem { message: "b fails".into(), ..Default::default() };
+    problem.set_cause(wire::service_problem::Cause::FailedRequests);
+    let mut web = ServiceState { service: "web".into(), problems: vec![problem], ..Default::default() };
+    web.set_state(service_state::State::Warning);
+    [("web".to_owned(), web)].into()
+}
+
 #[test]
 fn traffic_follows_the_other_columns() {
     let service =
@@ -39,33 +47,33 @@ fn traffic_follows_the_other_columns() {
     let instance = |id: &str| Instance::new("web", "h", 1).id(id);
     let output = Output { json: false };
     expect![[r#"
-        SERVICE  INSTANCES  UP  RATE   FAILED  P95    TRAFFIC   VERSIONS
-        idle     2          2   -      -       -      -         -
-        web      2          2   200/s  1.0%    3.1ms  degraded  v1 (198/s, 0.01% failed, p95 0.5ms), v2 (2.0/s, 100% failed, p95 1.5s)
+        SERVICE  INSTANCES  UP  STATE    RATE   FAILED  P95    VERSIONS                                                              PROBLEM
+        idle     2          2   unknown  -      -       -      -                                                                     -
+        web      2          2   warning  200/s  1.0%    3.1ms  v1 (198/s, 0.01% failed, p95 0.5ms), v2 (2.0/s, 100% failed, p95 1.5s)  b fails
     "#]]
-    .assert_eq(&services(&output, &answer(vec![service("idle"), service("web")]), &traffic(), &Services::new(), &Notes::new()));
+    .assert_eq(&services(&output, &answer(vec![service("idle"), service("web")]), &traffic(), &Services::new(), &states()));
     expect![[r#"
         ID  SERVICE  STATUS  URL         WEIGHT  ZONE  VERSION  RATE   FAILED  P95   TRAFFIC
         a   web      up      http://h:1  100     -     -        -      -       -     -
         b   web      up      http://h:1  100     -     -        2.0/s  100%    1.5s  failing
     "#]]
     .assert_eq(&instances(&output, &answer(vec![instance("a"), instance("b")]), &traffic(), &Notes::new()));
-    let notes = Notes::from([(
-        "b".to_owned(),
-        Note { service: "web".into(), text: "lb-1: gets less traffic".into(), is_degraded: true },
-    )]);
+    let notes =
+        Notes::from([("b".to_owned(), Note { text: "lb-1: gets less traffic".into(), is_degraded: true })]);
     let text = instances(&output, &answer(vec![instance("a"), instance("b")]), &traffic(), &notes);
     assert!(text.contains("NOTE\n") && text.trim_end().ends_with(&notes["b"].text), "{text}");
 }
 
 #[test]
-fn json_gains_one_field() {
+fn json_gains_the_traffic_and_the_state() {
     let list =
         answer(vec![ServiceSummary::from(wire::ServiceSummary { name: "web".into(), instances: 2, up: 2 })]);
     let output = Output { json: true };
     let mut value: Value =
-        serde_json::from_str(&services(&output, &list, &traffic(), &Services::new(), &Notes::new())).unwrap();
-    let added = value["services"][0].as_object_mut().unwrap().remove("traffic").unwrap();
+        serde_json::from_str(&services(&output, &list, &traffic(), &Services::new(), &states())).unwrap();
+    let [added, state, problems] = ["traffic", "state", "problems"]
+        .map(|key| value["services"][0].as_object_mut().unwrap().remove(key).unwrap());
+    assert_eq!((state, &problems[0]["cause"]), (json!("warning"), &json!("failed_requests")));
     assert_eq!((&added["failures"], &added["versions"][1]["failing"]), (&json!(121), &json!(true)));
     assert_eq!(line(&value), output.services(&list));
 }

@@ -7,6 +7,7 @@ use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
 use age::x25519::Recipient;
+use flux_commands::doctor::HostFinding;
 use flux_config::yaml;
 use flux_input::output::Replacement;
 use flux_session::host::layout::{BACKUP_CONFIG, BACKUPS, Layout};
@@ -14,6 +15,8 @@ use flux_session::{CliError, Session};
 use serde::Deserialize;
 use tokio::process::Command;
 
+use crate::config::record::{NODE, Record};
+use crate::config::service_files::installed;
 use crate::config::shared::to_json;
 use crate::system::changes::Changes;
 use crate::system::failpoint;
@@ -33,6 +36,38 @@ const COPY_TIMEOUT: Duration = Duration::from_mins(30);
 #[serde(deny_unknown_fields, rename_all = "camelCase")]
 struct Settings {
     copy_command: String,
+}
+
+impl Settings {
+    /// Returns `None` for a file that sets nothing.
+    fn parse(text: &str) -> Result<Option<Settings>, String> {
+        let root = yaml::parse(text).map_err(|problem| problem.message)?;
+        serde_json::from_value(root.as_ref().map(to_json).unwrap_or_default())
+            .map_err(|error| error.to_string())
+    }
+}
+
+/// Reports what would be lost together with this host and its backups.
+pub(crate) async fn examine(session: &Session<'_>, layout: &Layout) -> Option<HostFinding> {
+    let settings = Settings::parse(&layout.read(BACKUP_CONFIG).ok()?.unwrap_or_default());
+    if !layout.has(BACKUPS) || settings.is_ok_and(|settings| settings.is_some()) {
+        return None;
+    }
+    let (members, placements) =
+        tokio::join!(Box::pin(session.client.members()), Box::pin(session.client.placements(None)));
+    let (members, placements) = (members.ok()?.value, placements.ok()?.value);
+    let is_only_node = members.len() == 1 && Record::complete(layout).is_ok_and(|record| record.has(NODE));
+    let mut services = installed(layout).unwrap_or_default();
+    services.retain(|name| placements.iter().filter(|placement| placement.service == *name).count() <= 1);
+    let what = match &services[..] {
+        _ if is_only_node => "the registry".to_owned(),
+        [] => return None,
+        names => format!("the flags and variables of {}", names.join(", ")),
+    };
+    Some(HostFinding::warning(
+        format!("only this host has {what}, and its backups are not copied elsewhere"),
+        format!("set copyCommand in {}, and keep the backup key off the host", layout.shown(BACKUP_CONFIG)),
+    ))
 }
 
 /// Returns the start of the files' names. It has the end of the key, so that a new cluster leaves a former one's backups.
@@ -130,16 +165,14 @@ pub(super) async fn copy_off_host(
             layout.shown(BACKUP_CONFIG)
         ))
     };
-    let text = layout.read(BACKUP_CONFIG)?.unwrap_or_default();
-    let root = yaml::parse(&text).map_err(|problem| failed(problem.message))?;
-    let Some(value) = root.as_ref().map(to_json).filter(|value| !value.is_null()) else {
+    let Some(settings) = Settings::parse(&layout.read(BACKUP_CONFIG)?.unwrap_or_default()).map_err(failed)?
+    else {
         session.log(&format!(
             "the backup stays on this host only; to copy it, set copyCommand in {}",
             layout.shown(BACKUP_CONFIG)
         ));
         return Ok(());
     };
-    let settings: Settings = serde_json::from_value(value).map_err(|error| failed(error.to_string()))?;
     if settings.copy_command.trim().is_empty() {
         return Err(failed("copyCommand is empty".to_owned()));
     }

@@ -40,7 +40,11 @@ impl Url {
         };
         let path =
             uri.query().map_or_else(|| uri.path().to_owned(), |query| format!("{}?{query}", uri.path()));
-        let mut request = Http { follows_redirects: true, ..Http::get(&path, (200..=299).into()) };
+        let mut request = Http {
+            follows_redirects: true,
+            find_flaw: Some(find_flaw),
+            ..Http::get(&path, (200..=299).into())
+        };
         let mut authority = uri.authority()?.as_str();
         if let Some((credentials, rest)) = authority.rsplit_once('@') {
             request.headers.insert(AUTHORIZATION, basic_authorization(credentials));
@@ -66,6 +70,17 @@ impl Url {
     pub async fn request(&self) -> Result<(), String> {
         self.probe.run(self).await.map(drop).map_err(|failure| failure.to_string())
     }
+}
+
+/// Recognises the responses with the status 200 that record no heartbeat.
+fn find_flaw(body: &[u8]) -> Option<&'static str> {
+    let start = body.trim_ascii().to_ascii_lowercase();
+    if start == b"ok (not found)" {
+        // That is how healthchecks.io responds to an unknown UUID.
+        return Some("the monitor has no check with this URL");
+    }
+    let is_page = start.starts_with(b"<!doctype html") || start.starts_with(b"<html");
+    is_page.then_some("the URL leads to a web page, such as a login form, and not to the check's ping URL")
 }
 
 impl Dial for Url {

@@ -63,9 +63,8 @@ pub struct Install {
     /// with the SDK. It implies --pass-credentials. May be repeated.
     #[arg(long, value_name = "GRANT", value_delimiter = ',', value_parser = grant, conflicts_with = "image")]
     grant: Vec<String>,
-    /// Replace the copies although no balancer is connected.
-    #[arg(long)]
-    ignore_lost_balancers: bool,
+    #[command(flatten)]
+    waivers: flux_supervisor::WaiverFlags,
     #[command(flatten)]
     sandbox: SandboxFlags,
     /// Allow --route on a host name that belongs to another service. It works only on a host that has a node.
@@ -293,7 +292,7 @@ impl Service<'_> {
         Ok(Files {
             shares_host: given.share_host,
             grants: &given.grant,
-            ignores_lost: given.ignore_lost_balancers,
+            waivers: given.waivers.given(),
             env,
             host: self.host_for(&run.instance).await,
             flags,
@@ -421,8 +420,7 @@ impl Service<'_> {
             PORT_WAIT,
             &report,
         )?;
-        let settings = Box::pin(client.service_settings(self.name)).await.map_err(failure)?.value;
-        tcp_ports::require_applied(&session.client, &settings, &done).await
+        tcp_ports::require_open(session, self.name, &done).await
     }
 
     async fn mention_pause(&self, session: &Session<'_>) {

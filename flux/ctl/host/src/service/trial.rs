@@ -1,12 +1,13 @@
 //! Gives a change that restarts the unit the checks and the hold that its supervisor gives a reload.
 
 use flux_client::{Instance, Status};
-use flux_plan::RELOAD_HOLD;
+use flux_plan::{RELOAD_HOLD, Waiver};
 use flux_session::{CliError, Session};
 use flux_supervisor::{Responses, UnitStatus};
 use tokio::time::sleep;
 
 use super::Service;
+use super::unit::Files;
 
 impl Service<'_> {
     /// Notes how a copy on `host` responds, before the unit stops.
@@ -18,7 +19,7 @@ impl Service<'_> {
     pub(super) async fn try_copies(
         &self,
         session: &Session<'_>,
-        host: Option<&str>,
+        files: &Files<'_>,
         old: Option<&Responses>,
     ) -> Result<(), CliError> {
         let unit = &self.unit;
@@ -28,8 +29,9 @@ impl Service<'_> {
                 self.name
             )))
         };
-        if let (Some(old), Some(new)) = (old, self.newest_copy(session, host).await)
-            && let Err(why) = old.compare(&session.client, &new).await
+        if let (Some(old), Some(new)) = (old, self.newest_copy(session, files.host.as_deref()).await)
+            && let Err(why) =
+                old.compare(&session.client, &new, files.waivers.contains(&Waiver::StatusChange)).await
         {
             return failed(&why);
         }

@@ -3,9 +3,10 @@
 use std::time::SystemTime;
 
 use flux_commands::balancers;
+use flux_plan::Waiver;
 use flux_session::host::layout;
 use flux_session::{CliError, Session};
-use flux_supervisor::{UnitStatus, ignore_lost_balancers};
+use flux_supervisor::{UnitStatus, waive};
 
 use super::account::{Supervisor, find_user};
 use super::sandbox::{DROP_INS, MEMORY_DROP_IN, SANDBOX_DROP_IN, Sandbox};
@@ -31,8 +32,7 @@ pub(super) struct Files<'a> {
     pub sandbox: Sandbox<'a>,
     /// The name under which the supervisor will report.
     pub host: Option<String>,
-    /// `--ignore-lost-balancers`.
-    pub ignores_lost: bool,
+    pub waivers: Vec<Waiver>,
     /// `--share-host`.
     pub shares_host: bool,
 }
@@ -77,8 +77,11 @@ impl Service<'_> {
         let verb = verb.map(|verb| if can_reload { verb } else { "restart" });
         let (was_installed, restarts) = (self.layout.has(&self.token), verb == Some("restart"));
         let replaces = verb.is_some() && is_running && !files.flags.check()?.is_worker();
-        if replaces {
-            Box::pin(self.mind_lost_balancers(session, files, supervisor.as_ref(), restarts)).await?;
+        if replaces && !files.waivers.contains(&Waiver::LostBalancers) {
+            Box::pin(self.require_balancer(session)).await?;
+        }
+        if let Some(supervisor) = supervisor.as_ref().filter(|_| replaces && !restarts) {
+            waive(supervisor.pid.as_raw().cast_unsigned(), &files.waivers).await;
         }
         let needs_trial = is_running && restarts;
         let old_responses = match needs_trial {
@@ -121,7 +124,7 @@ impl Service<'_> {
         let start = Box::pin(async {
             self.start(session, changes, verb.filter(|_| is_running), starts_anew).await?;
             if needs_trial {
-                self.try_copies(session, files.host.as_deref(), old_responses.as_ref()).await?;
+                self.try_copies(session, files, old_responses.as_ref()).await?;
             }
             Ok(())
         });
@@ -152,20 +155,8 @@ impl Service<'_> {
         Err(CliError::Exit(code))
     }
 
-    /// Fails if no balancer is connected that could use the new copies, unless the user has accepted that.
-    async fn mind_lost_balancers(
-        &self,
-        session: &Session<'_>,
-        files: &Files<'_>,
-        supervisor: Option<&Supervisor>,
-        restarts: bool,
-    ) -> Result<(), CliError> {
-        if files.ignores_lost {
-            if let Some(supervisor) = supervisor.filter(|_| !restarts) {
-                ignore_lost_balancers(supervisor.pid.as_raw().cast_unsigned()).await;
-            }
-            return Ok(());
-        }
+    /// Fails if no balancer is connected that could use the new copies.
+    async fn require_balancer(&self, session: &Session<'_>) -> Result<(), CliError> {
         let objection = async || balancers::silent(session).await.and_then(|lost| lost.objection());
         match balancers::outwait_silence(session, Option::<String>::is_some, objection).await {
             Some(why) => Err(CliError::TimedOut {

@@ -141,6 +141,15 @@ pub enum Role {
     Substitute,
 }
 
+/// Something that fails a reload, unless its caller accepts it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Waiver {
+    /// No balancer is connected.
+    LostBalancers,
+    /// The new copy responds with 400 to 499 to a page that the old one serves.
+    StatusChange,
+}
+
 /// How a new copy is compared with an old one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Comparison {

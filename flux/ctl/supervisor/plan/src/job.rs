@@ -7,7 +7,7 @@ use flux_records::LostBalancers;
 use flux_records::supervision::{SAVE_TIME_MAX, Task, TaskKind, TaskReport, TaskState};
 
 use super::copies::Goal;
-use super::{Action, Cause, Comparison, Failure, Plan, Role, Settings, Work};
+use super::{Action, Cause, Comparison, Failure, Plan, Role, Settings, Waiver, Work};
 
 /// How long the ready copies of a reload must keep running before they replace the old ones.
 pub const RELOAD_HOLD: Duration = Duration::from_secs(5);
@@ -111,11 +111,12 @@ impl Plan {
     /// Asks for new copies of `version`, if the plan [can](Plan::can_reload). Returns their release.
     pub fn reload(&mut self, settings: Settings, version: &str) -> u64 {
         let release = self.add_release(version, Cause::Reload);
-        // A reload has no flag that allows a change of status.
-        let comparison = Some(Comparison { allow_status_change: true, ..Comparison::default() });
+        let waivers = std::mem::take(&mut self.waivers);
+        let allow_status_change = waivers.contains(&Waiver::StatusChange);
+        let comparison = Some(Comparison { allow_status_change, ..Comparison::default() });
         let steps = [&[Step::Load], self.replacement_steps(&settings)].concat();
         self.begin(Origin::Reload, release, steps, settings, comparison);
-        let is_refusable = !std::mem::take(&mut self.ignores_lost) && self.old_copy().is_some();
+        let is_refusable = !waivers.contains(&Waiver::LostBalancers) && self.old_copy().is_some();
         if let Some(reason) =
             self.orders.lost.as_ref().filter(|_| is_refusable).and_then(LostBalancers::objection)
         {
@@ -124,9 +125,9 @@ impl Plan {
         release
     }
 
-    /// Sets whether the next reload goes ahead although no balancer is connected.
-    pub fn ignore_lost_balancers(&mut self, ignores: bool) {
-        self.ignores_lost = ignores;
+    /// Sets what the next reload tolerates.
+    pub fn set_waivers(&mut self, waivers: Vec<Waiver>) {
+        self.waivers = waivers;
     }
 
     fn replacement_steps(&self, settings: &Settings) -> &'static [Step] {

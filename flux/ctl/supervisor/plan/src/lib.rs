@@ -22,7 +22,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
 pub use self::action::{
-    Action, Cause, Comparison, Dismissal, Failure, HangPolicy, Role, Settings, Start, Work,
+    Action, Cause, Comparison, Dismissal, Failure, HangPolicy, Role, Settings, Start, Waiver, Work,
 };
 use flux_records::PinnedImage;
 use flux_records::supervision::RESTARTS_PERIOD;
@@ -66,8 +66,8 @@ pub struct Plan {
     copies: Vec<PlannedCopy>,
     /// The failures of the wanted release, by slot.
     setbacks: BTreeMap<u32, Setback>,
-    /// When copies of the wanted release have exited or failed to start, oldest first.
-    crashes: VecDeque<Instant>,
+    /// When copies of the wanted release have exited or failed to start, and how, oldest first.
+    crashes: VecDeque<(Instant, String)>,
     hangs: Hangs,
     job: Option<Job>,
     task: Option<TaskReport>,
@@ -79,8 +79,8 @@ pub struct Plan {
     output: String,
     has_started: bool,
     was_ready: bool,
-    /// Whether the next reload goes ahead although no balancer is connected.
-    ignores_lost: bool,
+    /// What the next reload tolerates.
+    waivers: Vec<Waiver>,
     /// The copy or work whose failure ends the supervisor.
     exit: Option<u64>,
     actions: Vec<Action>,
@@ -171,7 +171,7 @@ impl Plan {
         if let Some(id) = self.exit {
             return vec![Action::Exit(id)];
         }
-        while self.crashes.pop_front_if(|at| now >= *at + RESTARTS_PERIOD).is_some() {}
+        while self.crashes.pop_front_if(|(at, _)| now >= *at + RESTARTS_PERIOD).is_some() {}
         self.follow_image();
         self.replace_hung(now);
         loop {
@@ -249,7 +249,7 @@ impl Plan {
                 if self.hangs.involves(id) {
                     // The slot still has its other copy.
                     copy.is_dismissed = true;
-                    return self.crashes.push_back(now);
+                    return self.crashes.push_back((now, failure.detail));
                 }
                 (copy.release, copy.slot, copy.healthy_since)
             }
@@ -264,7 +264,7 @@ impl Plan {
             if healthy_since.is_some_and(|since| now >= since + RETRY_PAUSES.1) {
                 self.setbacks.remove(&slot);
             }
-            self.crashes.extend((id != release).then_some(now));
+            self.crashes.extend((id != release).then(|| (now, failure.detail.clone())));
             self.set_back(id, slot, failure, now);
         } else {
             self.fail_job(release, failure, now);
@@ -286,6 +286,7 @@ impl Plan {
         let retries = self.settings.restarts && (self.was_ready || !failure.is_mistake);
         if !retries && !self.is_holding() && (self.profile().fixed || !is_needed) {
             self.exit.get_or_insert(id);
+            self.output = failure.output;
         }
         let pause = self.setbacks.get(&slot).map_or(RETRY_PAUSES.0, |it| RETRY_PAUSES.1.min(it.pause * 2));
         self.setbacks.insert(slot, Setback { detail: Some(failure.detail), pause, retry_at: now + pause });
@@ -350,6 +351,9 @@ impl Plan {
             health: checked.map(|health| health.report.clone()).collect(),
             hang_ms: self.hang_time().map_or(0, |time| time.as_millis().try_into().unwrap_or(u32::MAX)),
             hung_copies: self.hangs.replaced(),
+            last_crash: self.crashes.back().map(|(_, detail)| detail.clone()).unwrap_or_default(),
+            frozen_copies: 0,
+            uses: Vec::new(),
         }
     }
 

@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::time::Duration;
 
 use clap::Args;
+use flux_plan::Waiver;
 use flux_records::LostBalancers;
 use flux_session::{CliError, Session};
 use nix::sys::signal::{Signal, kill};
@@ -23,15 +24,34 @@ pub struct Reload {
     #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX)))]
     pid: u32,
     /// Replace `registryctl` itself with the file that it was started from, as after an upgrade. The program keeps running.
-    #[arg(long, conflicts_with = "arguments")]
+    #[arg(long, conflicts_with_all = ["arguments", "ignore_lost_balancers", "allow_status_change"])]
     supervisor: bool,
-    /// Go ahead although no balancer is connected.
-    #[arg(long, conflicts_with = "supervisor")]
-    ignore_lost_balancers: bool,
+    #[command(flatten)]
+    waivers: WaiverFlags,
     /// New arguments for `registryctl run`, beginning with the service's name. Later copies then also get the
     /// environment and the working directory of this command. The registry's address and credentials do not change.
     #[arg(last = true, value_name = "ARGUMENTS")]
     arguments: Vec<OsString>,
+}
+
+// The flags that `reload` and `install` share.
+#[derive(Clone, Debug, Default, Args)]
+#[allow(missing_docs, reason = "clap would put doc comments in the help")]
+pub struct WaiverFlags {
+    /// Replace the copies although no balancer is connected.
+    #[arg(long)]
+    ignore_lost_balancers: bool,
+    /// Accept that the new copies respond with 400 to 499 where the old ones succeed, as after adding a login.
+    #[arg(long)]
+    allow_status_change: bool,
+}
+
+impl WaiverFlags {
+    /// Lists the waivers that the flags give.
+    pub fn given(&self) -> Vec<Waiver> {
+        let lost = self.ignore_lost_balancers.then_some(Waiver::LostBalancers);
+        lost.into_iter().chain(self.allow_status_change.then_some(Waiver::StatusChange)).collect()
+    }
 }
 
 pub(crate) async fn reload(session: &Session<'_>, what: &Reload) -> Result<(), CliError> {
@@ -41,9 +61,7 @@ pub(crate) async fn reload(session: &Session<'_>, what: &Reload) -> Result<(), C
         directory: working_directory().map(Into::into),
         environment: std::env::vars_os().collect(),
     });
-    if what.ignore_lost_balancers {
-        control::ignore_lost_balancers(pid).await;
-    }
+    control::waive(pid, &what.waivers.given()).await;
     let result = match what.supervisor {
         true => control::ask_for_handover(pid).await.map(|outcome| outcome.map_err(|why| why.to_string())),
         false => Box::pin(call(session, pid, order)).await,

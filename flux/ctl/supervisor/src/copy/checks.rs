@@ -62,6 +62,13 @@ enum Flaw {
     Other(String),
 }
 
+impl Flaw {
+    /// Returns whether the program has failed. An API that has no page at `/` responds with 404, and works.
+    fn is_outage(&self) -> bool {
+        matches!(self, Flaw::Status(500..) | Flaw::Timeout | Flaw::Other(_))
+    }
+}
+
 impl fmt::Display for Flaw {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -83,8 +90,9 @@ impl Old {
         Old::Stopped(Rc::new(Baseline { version: copy.version().to_owned(), results }))
     }
 
-    /// Returns the end of a sentence if the old copy serves the page, and otherwise why it is no measure.
-    async fn serves(&self, visit: &Visit, new: &Check) -> Result<String, String> {
+    /// Returns the end of a sentence if the old copy does better than the `flaw` of the new one, and otherwise why it is no
+    /// measure.
+    async fn does_better(&self, visit: &Visit, new: &Check, flaw: &Flaw) -> Result<String, String> {
         let absent = || "no old copy runs on this host".to_owned();
         let (version, result) = match self {
             Old::Absent => return Err(absent()),
@@ -99,7 +107,11 @@ impl Old {
             }
         };
         let name = if ["", new.version()].contains(&version) { "the old copy" } else { version };
-        result.map(|()| format!("but {name} passes it")).map_err(|flaw| format!("from {name} it {flaw}"))
+        match result {
+            Ok(()) => Ok(format!("but {name} passes it")),
+            Err(own) if flaw.is_outage() && !own.is_outage() => Ok(format!("but from {name} it {own}")),
+            Err(own) => Err(format!("from {name} it {own}")),
+        }
     }
 }
 
@@ -116,15 +128,16 @@ impl Responses {
         })
     }
 
-    /// Fails with the evidence if `instance` does not serve a page that the earlier one did. As in a reload, a 4xx passes.
+    /// Fails with the evidence if `instance` does not serve a page that the earlier one did.
     pub fn compare<'a>(
         &'a self,
         client: &'a Client,
         instance: &'a Instance,
+        allow_status_change: bool,
     ) -> LocalBoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let Some(new) = check_of(client, instance).await else { return Ok(()) };
-            let comparison = Comparison { allow_status_change: true, ..Comparison::default() };
+            let comparison = Comparison { allow_status_change, ..Comparison::default() };
             Box::pin(compare(client, &new, &self.0, &comparison, None)).await.map(drop)
         })
     }
@@ -183,10 +196,13 @@ async fn compare_page(
         // A slow first request is no verdict. The old copy is asked again at the end, in case an outage has begun.
         let is_last = !is_first && Instant::now() >= end;
         if is_first || is_last {
-            match old.serves(visit, new).await {
+            match old.does_better(visit, new, &flaw).await {
                 Err(why) => return Ok(Some(format!("not checked: {visit} {flaw}, and {why}"))),
                 Ok(evidence) if is_last => {
-                    return Err(format!("the check of {visit} {flaw}, {evidence}"));
+                    let is_4xx = matches!(flaw, Flaw::Status(400..=499));
+                    let remedy =
+                        if is_4xx { "; if that is intended, give --allow-status-change" } else { "" };
+                    return Err(format!("the check of {visit} {flaw}, {evidence}{remedy}"));
                 }
                 Ok(_) => is_first = false,
             }

@@ -240,6 +240,9 @@ impl<'a, 's> CopyTask<'a, 's> {
             false => (exit_code(status), format!("ended ({status})"), describe(status)),
         };
         self.context.session.log(&format!("{name}: the process {how}"));
+        if let Some(server) = &mut server {
+            server.entry.cause_of_end = Some(format!("crashed: {detail}"));
+        }
         let report = async {
             let failure = Failure { output: running.last_lines().await, ..Failure::new(detail) };
             self.context.send(Event::Failed { failure, code, reason: format!("the new copy {how}") });

@@ -16,7 +16,7 @@ use crate::process::child::Stopped;
 use crate::process::family::Family;
 use crate::process::relay::{self, RelayRoute};
 use crate::process::{firewall, listener};
-use crate::system::address;
+use crate::system::{address, processes};
 
 pub(crate) struct LocalMachine(pub Rc<Family>);
 
@@ -61,6 +61,10 @@ impl Machine for LocalMachine {
 impl Program for Running {
     fn pid(&self) -> i32 {
         Running::pid(self).as_raw()
+    }
+
+    fn is_frozen(&self) -> bool {
+        processes::is_stopped(self.main_pid())
     }
 
     fn wait(&self) -> LocalBoxFuture<'_, ExitStatus> {

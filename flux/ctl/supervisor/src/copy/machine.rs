@@ -75,6 +75,9 @@ pub trait Program: Any {
     /// Returns the id of its first process.
     fn pid(&self) -> i32;
 
+    /// Returns whether a signal has stopped its main process, which then does no work although its port stays open.
+    fn is_frozen(&self) -> bool;
+
     /// Waits until it exits. It is cancel-safe, and can be called again.
     fn wait(&self) -> LocalBoxFuture<'_, ExitStatus>;
 

@@ -45,8 +45,8 @@ pub(crate) struct CopyRegistration<'a, 's> {
     /// The status and the weight that it has last taken over from an operator's order.
     inherited: (Status, u32),
     relation: Relation,
-    /// Whether it is stopping because it hangs, which its deregistration must say.
-    is_hung: bool,
+    /// What its deregistration gives the history as the reason, unless the stop is planned.
+    pub cause_of_end: Option<String>,
     /// The registration in progress.
     pending: Option<AbortOnDropHandle<Result<Registration, Error>>>,
 }
@@ -82,7 +82,7 @@ impl<'a, 's> CopyRegistration<'a, 's> {
             former_port,
             inherited,
             relation: Relation::None,
-            is_hung: false,
+            cause_of_end: None,
             pending: None,
         }
     }

@@ -1,6 +1,6 @@
 //! Starts and stops the processes or the container of a copy, or of a single command.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ffi::OsString;
 use std::io;
 use std::os::unix::process::ExitStatusExt;
@@ -39,6 +39,8 @@ pub(crate) struct Running {
     /// For a container, the engine's command, which is replaced if the container outlives it.
     child: RefCell<Rc<Child>>,
     container: Option<Container>,
+    /// The first process of the container, once the copy is healthy.
+    container_pid: Cell<Option<Pid>>,
     origin: Origin,
 }
 
@@ -106,7 +108,7 @@ impl Running {
             is_missing: error.kind() == io::ErrorKind::NotFound,
         })?;
         release.rank.iter().for_each(|rank| rank.add(child.pid()));
-        Ok(Running { child: RefCell::new(Rc::new(child)), container, origin })
+        Ok(Running { child: RefCell::new(Rc::new(child)), container, container_pid: Cell::default(), origin })
     }
 
     /// Returns `None` if the program has exited.
@@ -130,7 +132,7 @@ impl Running {
             removal,
             is_copy: true,
         };
-        Ok(Running { child: RefCell::new(Rc::new(child)), container, origin })
+        Ok(Running { child: RefCell::new(Rc::new(child)), container, container_pid: Cell::default(), origin })
     }
 
     fn spawn(origin: &Origin, command: &[OsString], variables: Vec<(&str, OsString)>) -> io::Result<Child> {
@@ -152,6 +154,11 @@ impl Running {
 
     pub fn pid(&self) -> Pid {
         self.child().pid()
+    }
+
+    /// Returns the id of the program's first process, also in a container.
+    pub fn main_pid(&self) -> Pid {
+        self.container_pid.get().unwrap_or_else(|| self.pid())
     }
 
     /// Returns whether the listener on its port must be one of its processes.
@@ -186,6 +193,9 @@ impl Running {
     pub async fn identify(&self) {
         if let Some(container) = self.container.as_ref().filter(|it| !it.has_id()) {
             Box::pin(container.is_known()).await;
+        }
+        if let Some(container) = self.container.as_ref().filter(|container| container.has_id()) {
+            self.container_pid.set(Box::pin(container.process()).await.map(|process| process.pid));
         }
     }
 

@@ -286,7 +286,9 @@ impl<'a, 's> Supervisor<'a, 's> {
                 loaded.loads += 1;
             }
             (Event::Finished(baseline), _) => {
-                self.releases.entry(id).or_default().baseline = baseline;
+                // With `deploy --stop-first`, `--before-deploy` ends after the baseline has been taken.
+                let loaded = self.releases.entry(id).or_default();
+                loaded.baseline = baseline.or(loaded.baseline.take());
                 self.plan.finished(id, false);
             }
             (Event::Waiting(detail), _) => self.plan.describe(id, detail),

@@ -1,6 +1,6 @@
 //! The requests that `run` takes from `registryctl reload`.
 //!
-//! The client sends an optional [`Replacement`], [`HANDOVER`] or [`IGNORE_LOST`] as JSON and shuts down its side. When the replacement has ended, the server
+//! The client sends an optional [`Replacement`], [`HANDOVER`] or one of [`WAIVERS`] as JSON and shuts down its side. When the replacement has ended, the server
 //! sends an [`Outcome`].
 
 mod sockets;
@@ -11,6 +11,7 @@ use std::os::fd::{AsRawFd, RawFd};
 use std::os::unix::net;
 use std::time::Duration;
 
+use flux_plan::Waiver;
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
 use serde::{Deserialize, Serialize};
@@ -31,8 +32,9 @@ use crate::system::sys;
 /// Asks the supervisor to replace itself.
 const HANDOVER: &str = "handover";
 
-/// Asks the supervisor not to refuse its next reload because of lost balancers.
-const IGNORE_LOST: &str = "ignore-lost-balancers";
+/// Each asks the supervisor to tolerate something in its next reload.
+const WAIVERS: [(Waiver, &str); 2] =
+    [(Waiver::LostBalancers, "ignore-lost-balancers"), (Waiver::StatusChange, "allow-status-change")];
 
 /// The largest message. JSON needs up to four bytes for each byte of an environment.
 const MESSAGE_BYTES_MAX: u64 = 8 << 20;
@@ -52,7 +54,7 @@ pub(crate) enum Kind {
     #[default]
     Reload,
     Handover,
-    IgnoreLost,
+    Waive(Waiver),
 }
 
 /// A request for a replacement.
@@ -153,11 +155,13 @@ pub(crate) async fn serve(
         let reply = Reply(client.into_std().ok());
         let kind = match message.as_ref().ok().and_then(Value::as_str) {
             Some(HANDOVER) => Kind::Handover,
-            Some(IGNORE_LOST) => Kind::IgnoreLost,
-            _ => Kind::Reload,
+            text => WAIVERS
+                .iter()
+                .find(|(_, name)| Some(*name) == text)
+                .map_or(Kind::Reload, |(waiver, _)| Kind::Waive(*waiver)),
         };
         let order: Result<Option<Replacement>, String> = message.and_then(|it| match kind {
-            Kind::Handover | Kind::IgnoreLost => Ok(None),
+            Kind::Handover | Kind::Waive(_) => Ok(None),
             Kind::Reload => serde_json::from_value(it).map_err(|error| format!("invalid request: {error}")),
         });
         let order = match order {
@@ -195,10 +199,12 @@ pub fn ask_for_handover(pid: u32) -> LocalBoxFuture<'static, io::Result<Result<S
     Box::pin(async move { Ok(call(pid, HANDOVER).await?.map_err(Refusal::parse)) })
 }
 
-/// Lets the next reload of the process `pid` go ahead although balancers are lost. If this fails, the reload says why.
-pub fn ignore_lost_balancers(pid: u32) -> LocalBoxFuture<'static, ()> {
+/// Gives the next reload of the process `pid` the `waivers`. If this fails, the reload says why.
+pub fn waive(pid: u32, waivers: &[Waiver]) -> LocalBoxFuture<'_, ()> {
     Box::pin(async move {
-        let _ = call(pid, IGNORE_LOST).await;
+        for (_, name) in WAIVERS.iter().filter(|(waiver, _)| waivers.contains(waiver)) {
+            let _ = call(pid, name).await;
+        }
     })
 }
 

@@ -9,8 +9,8 @@ use super::actions::Loaded;
 use crate::event_loop::control::{Outcome, Reply, Request, next_launch};
 use crate::settings::launch::Launch;
 
-/// A request to ignore lost balancers applies to a reload that arrives within this time. Its sender may have failed since.
-const IGNORE_LOST_FOR: Duration = Duration::from_secs(60);
+/// A waiver applies to a reload that arrives within this time. Its sender may have failed since.
+const WAIVER_LIFETIME: Duration = Duration::from_secs(60);
 
 /// The stages of a reload.
 pub(super) enum Reload {
@@ -35,9 +35,8 @@ impl Supervisor<'_, '_> {
         if !self.plan.can_reload() {
             self.context.session.log("the reload waits for the end of the deploy");
         }
-        self.plan.ignore_lost_balancers(
-            self.ignore_lost_asked.take().is_some_and(|at| at.elapsed() < IGNORE_LOST_FOR),
-        );
+        let recent = self.waivers.drain(..).filter(|(_, at)| at.elapsed() < WAIVER_LIFETIME);
+        self.plan.set_waivers(recent.map(|(waiver, _)| waiver).collect());
         systemd::reloading();
         self.reload = Some(Reload::Waiting(request));
     }

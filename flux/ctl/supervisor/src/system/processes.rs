@@ -178,6 +178,11 @@ pub(crate) fn is_active(pid: Pid) -> bool {
     status_field(pid, "State:").is_some_and(|state| !state.starts_with(['T', 't', 'Z', 'X']))
 }
 
+/// Returns whether a signal has stopped the process. A debugger's stop does not count.
+pub(crate) fn is_stopped(pid: Pid) -> bool {
+    status_field(pid, "State:").is_some_and(|state| state.starts_with('T'))
+}
+
 fn socket_inode(link: &[u8]) -> Option<u64> {
     str::from_utf8(link.strip_prefix(b"socket:[")?.strip_suffix(b"]")?).ok()?.parse().ok()
 }

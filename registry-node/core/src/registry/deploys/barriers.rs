@@ -100,7 +100,7 @@ impl Registry {
         &self,
         barrier: Barrier,
         timeout: Duration,
-        by: String,
+        (by, why): (String, String),
     ) -> Result<Answer<Verdict>, Error> {
         let (operation, service) = match &barrier {
             Barrier::Ready { .. } => ("wait_ready", None),
@@ -112,7 +112,7 @@ impl Registry {
             self.check_instance(core, operation, &[Role::Read], id).await?;
         }
         let _permit = core.wait_permit(&core.deploys.barriers, "barriers waiting")?;
-        let cause = self.cause(by, String::new());
+        let cause = self.cause(by, why);
         let wait = Box::pin(core.await_barrier(barrier, &cause, timeout));
         let mut answer = self.while_valid(wait).await?;
         core.watchable.read(|catalog| {
@@ -242,6 +242,9 @@ impl Registry {
             && !self.identity().allows(Role::Operate, &service)
         {
             self.require("set_settings", Need::TcpPort(port))?;
+        }
+        if change.alerts_off.is_some() {
+            self.require_level(registry_catalog::ALERTS_OFF_LEVEL, "the setting alerts_off").await?;
         }
         let command = Command::SetSettings { service: service.clone(), change: change.clone() };
         let Effect { revision, outcome } = self.propose(core, command, caller).await?;

@@ -310,6 +310,7 @@ fn describe(core: &Core, command: &Command) -> Value {
                 "addPrefix": change.calls.add_prefix,
                 "tcpPort": change.calls.tcp_port,
                 "tcpTag": change.calls.tcp_tag,
+                "alertsOff": change.alerts_off,
             })
         }
         Command::CreateToken { token, .. } => json!({

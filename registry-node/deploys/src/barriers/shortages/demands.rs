@@ -69,7 +69,7 @@ impl Demands {
 }
 
 /// Returns the demands on one service, or on each that has any.
-pub(super) fn of_routes(
+pub(in crate::barriers) fn of_routes(
     tracker: &Tracker,
     catalog: &Catalog,
     only: Option<&ServiceName>,
@@ -129,7 +129,7 @@ pub(super) fn of_routes(
 
 /// Reads the targets of a stored route. One that redirects or responds by itself has none. The route is not compiled,
 /// because its regexes would take too long.
-fn stored_targets(json: &[u8]) -> BTreeSet<Target> {
+pub fn stored_targets(json: &[u8]) -> BTreeSet<Target> {
     let route: Value = serde_json::from_slice(json).unwrap_or_default();
     // A version such as 2 is stored as a number, and a quoted weight as a string.
     let text = |value: &Value| match value {

@@ -12,7 +12,7 @@ use registry_catalog::{Catalog, Health, InstanceId, Record, ServiceName, Status,
 
 use super::{
     Need, Shortage,
-    demands::{Demands, Target},
+    demands::{Demand, Demands, Target},
 };
 use crate::barriers::{Readiness, State, Tracker};
 
@@ -173,6 +173,26 @@ impl Supply {
         self.members.iter().filter(|(_, standing)| *standing == Standing::Ready).map(|(record, _)| record)
     }
 
+    /// Iterates in id order over the instances that fail their health check, each with the reason.
+    pub fn unhealthy(&self) -> impl Iterator<Item = (&Arc<Record>, &str)> {
+        self.members.iter().filter_map(|(record, standing)| match standing {
+            Standing::Unhealthy(why) => Some((record, why.as_str())),
+            _ => None,
+        })
+    }
+
+    /// Returns whether an instance may be getting requests.
+    pub fn has_usable(&self) -> bool {
+        self.members.iter().any(|(_, standing)| matches!(standing, Standing::Ready | Standing::Unsure))
+    }
+
+    /// Lists the routes, internal names and TCP ports that certainly have no instance.
+    pub fn unserved(&self) -> Vec<Shortage> {
+        let mut shortages = self.shortages(|_| false, &[]);
+        shortages.retain(|it| it.need == Need::Route && !it.is_uncertain);
+        shortages
+    }
+
     /// Lists the needs that the ready instances do not meet, without those that `leaves` selects. `expired` has the version
     /// of each instance that also leaves, and that balancers serve although it has no record.
     pub fn shortages(&self, leaves: impl Fn(&Record) -> bool, expired: &[&str]) -> Vec<Shortage> {
@@ -198,7 +218,9 @@ impl Supply {
         by_tag.insert("", all);
 
         let mut shortages = Vec::new();
-        let mut add = |need, routes, count: Count<'_>, problem| {
+        let mut add = |need, demand: Option<&Demand>, count: Count<'_>, problem| {
+            let routes = demand.map_or(u32::from(need == Need::TagRoute), |demand| demand.routes);
+            let targets = demand.map(|demand| demand.targets.clone()).unwrap_or_default();
             let is_loss = count.leaving > 0;
             let is_uncertain = count.unsure > 0;
             shortages.push(Shortage {
@@ -208,10 +230,11 @@ impl Supply {
                 is_loss,
                 is_uncertain,
                 problem,
+                targets,
             });
         };
         if whole.ready == 0 {
-            add(Need::Service, 0, whole, format!("it {}", whole.lack("")));
+            add(Need::Service, None, whole, format!("it {}", whole.lack("")));
         }
         for demand in &self.demands.all {
             let mut count = Count::default();
@@ -220,19 +243,24 @@ impl Supply {
             }
             if count.ready == 0 {
                 let which = demand.targets.first().map(describe).unwrap_or_default();
-                add(Need::Route, demand.routes, count, format!("{} {}", demand.subject, count.lack(&which)));
+                add(Need::Route, Some(demand), count, format!("{} {}", demand.subject, count.lack(&which)));
             }
         }
         if has_route_tags {
             for (tag, count) in self.tag_routes(&leaves) {
                 if count.ready == 0 && count.leaving > 0 {
-                    add(Need::TagRoute, 1, count, format!("the route in the tag {tag} {}", count.lack("")));
+                    add(
+                        Need::TagRoute,
+                        None,
+                        count,
+                        format!("the route in the tag {tag} {}", count.lack("")),
+                    );
                 }
             }
         }
         if whole.ready < self.min_ready {
             let problem = format!("minReady is {}, and {} would stay ready", self.min_ready, whole.ready);
-            add(Need::MinReady, 0, whole, problem);
+            add(Need::MinReady, None, whole, problem);
         }
         shortages
     }

@@ -109,21 +109,30 @@ fn prepare(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, began:
         let assigned = fleet.assign_task(kind, &deploy.to, supervisor, deploy.id);
         Next::Apply(Decision::order(name, rows, |it| (it.step, it.assigned) = (step, Some(assigned))))
     };
-    if orders.step <= StartStep::Load && deploy.undoes == 0 && deploy.changes_code() {
-        if let Some(supervisor) = choose(deploy, view, |it| it.report.profile.before_deploy) {
-            return assign(
-                "before_deploy",
-                StartStep::BeforeDeploy,
-                TaskKind::BeforeDeploy,
-                Some(supervisor),
-            );
+    let is_late = deploy.plan.stops_before_command && deploy.stops_all_first();
+    let is_due = if is_late { !deploy.has_assigned_command } else { orders.step <= StartStep::Load };
+    let needs_command = is_due && deploy.undoes == 0 && deploy.changes_code();
+    let runner = choose(deploy, view, |it| it.report.profile.before_deploy).filter(|_| needs_command);
+    match runner {
+        Some(_) if !is_late => {
+            return assign("before_deploy", StartStep::BeforeDeploy, TaskKind::BeforeDeploy, runner);
         }
-        if let Some((host, _)) = fleet.missing().into_iter().find(|it| it.1.before_deploy && !it.1.fixed) {
-            return Next::WaitFor(format!(
-                "{host}, which has --before-deploy: start it, or run `{uninstall}`",
-                uninstall = command!("registryctl uninstall {} --host {}", rows.service, host),
-            ));
+        None if needs_command => {
+            let missing = fleet.missing().into_iter().find(|it| it.1.before_deploy && !it.1.fixed);
+            if let Some((host, _)) = missing {
+                // Requests are waiting once the old copies have been told to stop.
+                return match orders.stops_old {
+                    true => Next::Apply(Decision::RollBack(format!(
+                        "{host} vanished before it ran --before-deploy"
+                    ))),
+                    false => Next::WaitFor(format!(
+                        "{host}, which has --before-deploy: start it, or run `{uninstall}`",
+                        uninstall = command!("registryctl uninstall {} --host {}", rows.service, host),
+                    )),
+                };
+            }
         }
+        _ => {}
     }
     let Some(first) = choose(deploy, view, |_| true) else {
         // Other tools start the instances, or a host has yet to return.
@@ -148,6 +157,10 @@ fn prepare(rows: &ServiceDeploys, deploy: &Deploy, view: &DeployView<'_>, began:
                 view.present().filter(|host| host.is_behind || host.supervisor.is_some_and(has_copy));
             if let Some(hosts) = name_hosts(running.map(|host| host.name)) {
                 return Next::WaitFor(format!("{} to stop on {hosts}", deploy.name(Side::Old)));
+            }
+            if runner.is_some() {
+                let task = fleet.assign_task(TaskKind::BeforeDeploy, &deploy.to, runner, deploy.id);
+                return Next::Apply(Decision::RunCommand(task));
             }
         }
     }

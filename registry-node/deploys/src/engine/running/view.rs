@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use registry_catalog::deploys::ServiceOrders;
+use registry_catalog::deploys::{AssignedTask, ServiceOrders};
 
 use crate::engine::{
     fleet::Fleet,
     hosts::{HostView, Hosts},
-    record::Deploy,
+    record::{Deploy, Lead},
     supervisors::Supervisor,
     transitions::ServiceDeploys,
 };
@@ -74,6 +74,10 @@ pub(super) enum Decision {
     Advance,
     /// Store that this kind of request is in doubt, for the next leader.
     RecordDoubt(usize),
+    /// Store that the old version fails, and the new one does not.
+    RecordLead(Lead),
+    /// Assign `--before-deploy`, now that the old copies have stopped.
+    RunCommand(AssignedTask),
     AwaitPromotion(String),
     RollBack(String),
     End,

@@ -2,6 +2,8 @@
 
 mod site;
 
+use std::cell::Cell;
+
 use self::site::{End, Reply, Site, steady};
 use super::*;
 use crate::engine::judge::Measured;
@@ -169,6 +171,39 @@ fn an_outage_of_both_versions_is_not_blamed_on_the_release() {
         };
         assert!(ends("lasting outage", 320, |seed| outage(seed, 10_000))[1] <= 3, "{share}");
         assert!(ends("passing outage", 320, |seed| outage(seed, 20))[0] >= 317, "{share}");
+    }
+}
+
+#[test]
+fn an_old_version_that_fails_loses_its_traffic_within_seconds() {
+    let deploy = started(DeployPlan::default());
+    for (load, share, limit) in [((50, 1), 0.75, 1.0), ((10, 2), 0.75, 10.0), ((50, 1), 0.2, 10.0)] {
+        let mut seconds = Vec::from_iter((0..500).map(|seed| {
+            let last = Cell::new(0);
+            let end = steady(&deploy, seed, load, |looks| {
+                last.set(looks);
+                [[share; 2], [0.0; 2]]
+            });
+            assert_eq!(end, End::Promoted);
+            // The last step keeps its hold.
+            f64::from(last.get() + load.1) / 2.0 - 20.0
+        }));
+        seconds.sort_by(f64::total_cmp);
+        println!(
+            "{load:?}, the old version fails {share}: moved after {} s, and {} s at the 95th percentile",
+            seconds[250], seconds[475]
+        );
+        assert!(seconds[250] <= limit);
+    }
+}
+
+#[test]
+fn of_two_versions_that_fail_the_worse_one_does_not_return() {
+    let deploy = started(DeployPlan::default());
+    for (old, new) in [(0.75, 0.2), (0.75, 0.02), (0.2, 0.75)] {
+        let both = |seed| steady(&deploy, seed, (50, 1), |_| [[old; 2], [new; 2]]);
+        let [_, rolled_back, _] = ends(&format!("the old version fails {old}, the new one {new}"), 500, both);
+        assert_eq!(rolled_back, if old > new { 0 } else { 500 });
     }
 }
 

@@ -56,6 +56,8 @@ impl ServiceDeploys {
             has_new_image: false,
             refused: 0,
             vanished: Vec::new(),
+            identity: clip(cause.identity.to_string()),
+            has_assigned_command: false,
         }
     }
 

@@ -47,6 +47,18 @@ impl ServiceDeploys {
         if let Some(later) = self.deploys.iter().find(|later| later.undoes == deploy.id) {
             return Ok(later.id);
         }
+        if let Some(lead) = deploy.findings.lead
+            && deploy.kind == DeployKind::Version
+            && deploy.outcome != Some(DeployOutcome::RolledBack)
+        {
+            return Err(format!(
+                "in deploy {}, {}: deploy a fix, or return to {} nevertheless with `{rollback}`",
+                deploy.id,
+                lead.describe(&deploy),
+                deploy.from,
+                rollback = command!("registryctl rollback {} --to {}", self.service, deploy.from),
+            ));
+        }
         match (deploy.undoes > 0, deploy.outcome) {
             (false, Some(_)) if deploy.has_replaced_image() => self.revert(fleet, &deploy, cause),
             (true, Some(DeployOutcome::RolledBack)) if deploy.kind != DeployKind::Version => {

@@ -32,6 +32,7 @@ pub(super) fn plan(request: &pb::StartDeployRequest) -> Result<DeployPlan, Inval
         stop_first: request.stop_first,
         ignores_lost: request.ignore_lost_balancers,
         declines_standby: request.no_standby,
+        stops_before_command: request.stop_first,
         has_default_holds: request.steps.is_empty() && request.hold_ms.is_none(),
     };
     plan.validated()
@@ -91,6 +92,7 @@ pub(super) fn deploy(service: &ServiceName, mut from: Deploy, progress: Option<P
     deploy.stages = from.stages.into_iter().map(stage).collect();
     deploy.hosts = from.hosts.into_iter().map(host).collect();
     (deploy.notes, deploy.to_stop, deploy.by, deploy.why) = (from.notes, from.to_stop, from.by, from.why);
+    deploy.identity = from.identity;
     (deploy.restart, deploy.workers) = (from.kind != DeployKind::Version, from.workers);
     deploy.unchanged = deploy.restart && from.replaced == 0 && from.outcome == Some(DeployOutcome::Promoted);
     let plan = from.plan;

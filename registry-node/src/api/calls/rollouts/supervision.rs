@@ -39,6 +39,9 @@ pub(super) fn report(request: pb::FollowRequest) -> Result<SupervisorReport, Inv
         health: request.health.into_iter().map(health_report).collect(),
         hang_ms: request.hang_ms,
         hung_copies: request.hung_copies,
+        last_crash: request.last_crash,
+        frozen_copies: request.frozen_copies,
+        uses: request.uses,
         digests: request.digests.map(|it| flux_records::Digests {
             key: it.key,
             flags: it.flags,

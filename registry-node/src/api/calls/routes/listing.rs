@@ -19,6 +19,7 @@ pub fn warnings(reports: &[ParticipantReport]) -> Vec<String> {
         |report: &ParticipantReport| is_present(report) && (revision(report).is_some() || !report.reported);
     match reports.iter().any(may_take) {
         true => Vec::new(),
+        false if !reports.iter().any(is_present) => vec!["no balancer is connected".to_owned()],
         false => vec![
             "no balancer takes stored routes: set registryRoutes: true in a balancer's configuration"
                 .to_owned(),

@@ -477,6 +477,34 @@ impl Request for wire::ListLossesRequest {
     }
 }
 
+impl Call for wire::ListServiceStatesRequest {
+    type Reply = wire::ListServiceStatesResponse;
+}
+
+impl Request for wire::ListServiceStatesRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::AVAILABILITY_LIST_SERVICE_STATES,
+            label: "routes",
+            is_read_only: true,
+            is_idempotent: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::AVAILABILITY_LIST_SERVICE_STATES, &[])
+            .query("service", &self.service)
+            .query("after", &self.after)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::ListServiceStatesResponse| &reply.header)
+    }
+}
+
 impl Call for wire::ReportBackupRequest {
     type Reply = wire::ReportBackupResponse;
 }

@@ -81,7 +81,9 @@ impl CopyRegistration<'_, '_> {
 
     /// Returns once the copy may stop. After `released` is cancelled, it no longer awaits the registry.
     pub async fn drain(&mut self, drain: Drain, released: &CancellationToken) -> Option<Cut> {
-        self.is_hung = drain.dismissal == Some(Dismissal::Hung);
+        if drain.dismissal == Some(Dismissal::Hung) {
+            self.cause_of_end = Some("replaced, because it hung".to_owned());
+        }
         if drain.has_successor && !failpoints::is(Bug::SuccessorNotAnnounced) {
             self.announce_successor().await;
         }
@@ -237,9 +239,9 @@ impl CopyRegistration<'_, '_> {
 
     pub async fn deregister(&mut self) {
         self.settle().await;
-        if let Some(reg_rev) = self.reg_rev().filter(|_| self.is_hung) {
+        if let Some((reg_rev, cause)) = self.reg_rev().zip(self.cause_of_end.as_deref()) {
             // This gives the history the reason. The call below repeats it, and reports a failure.
-            let client = self.session.client.because("replaced, because it hung");
+            let client = self.session.client.because(cause);
             let _ = Box::pin(client.deregister(&self.instance.id, Some(reg_rev))).await;
         }
         if let Some(registration) = self.registration()

@@ -64,9 +64,8 @@ pub enum End {
 /// Runs the stages of `start`. `traffic` returns the counts of a look, given the number of looks so far.
 pub fn run(start: &Deploy, mut traffic: impl FnMut(&Deploy, u32) -> Option<Measured>) -> End {
     let (mut deploy, mut warm_up, mut looks) = (start.clone(), WarmUp::default(), 0);
-    let (copy, plan) = (InstanceId::new("new").expect("valid"), &start.plan);
-    let trial = (!plan.stop_first).then_some((Phase::Trial, plan.steps[0]));
-    for (phase, share) in trial.into_iter().chain(plan.steps.iter().map(|share| (Phase::Steps, *share))) {
+    let copy = InstanceId::new("new").expect("valid");
+    while let (phase @ (Phase::Trial | Phase::Steps), share) = deploy.next_stage() {
         deploy.stages.push(Stage { phase, share, ..deploy.stage() });
         let (mut whole, mut period) = (Measured::default(), Measured::default());
         for held in 1.. {
@@ -83,10 +82,14 @@ pub fn run(start: &Deploy, mut traffic: impl FnMut(&Deploy, u32) -> Option<Measu
                 if whole.proof(&deploy, 0).is_some()
                     || (number > 0 && period.proof(&deploy, number).is_some())
                 {
-                    return End::RolledBack(whole.totals().1.failures);
+                    return match whole.cost_of_rollback(&deploy) {
+                        None => End::RolledBack(whole.totals().1.failures),
+                        Some(_) => End::Waits,
+                    };
                 }
+                deploy.findings.lead = deploy.findings.lead.or_else(|| whole.lead(&deploy));
             }
-            let overtime = (LOOK * held).checked_sub(Duration::from_millis(plan.hold_ms.into()));
+            let overtime = (LOOK * held).checked_sub(deploy.planned_hold());
             let Some(overtime) = overtime.filter(|it| counts.is_some() || it.as_millis() % 5_000 == 0) else {
                 continue;
             };
