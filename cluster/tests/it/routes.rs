@@ -80,9 +80,14 @@ fn route_is_served_when_wait_returns_and_survives_a_restart_and_a_restore() {
             get_json(&format!("{admin}/v1/explain?host=shop.test&path=/")).await.expect("an answer");
         assert_eq!([&explained["route"]["source"], &explained["route"]["owner"]], ["registry", "hello"]);
 
-        set("--route shop.test --route file.test/a", 6, "the balancer's file names the host file.test").await;
+        set(
+            "--replace --route shop.test --route file.test/a",
+            6,
+            "the balancer's file names the host file.test",
+        )
+        .await;
         assert_eq!(statuses(cluster, "file.test/a").await, [410; 2]);
-        set("--route shop.test --policy office", 6, "unknown policy \"office\"").await;
+        set("--replace --route shop.test --policy office", 6, "unknown policy \"office\"").await;
         assert_eq!(statuses(cluster, "shop.test/").await, [503; 2]);
         set("--route shop.test --allow-public", 0, "by 2 balancers").await;
 

@@ -6,6 +6,7 @@
 //! [`service_states`] derive what operators see.
 
 pub mod barriers;
+mod cause;
 pub mod engine;
 pub mod host_states;
 pub mod service_states;

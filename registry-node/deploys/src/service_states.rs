@@ -20,10 +20,11 @@ use registry_catalog::{Catalog, ServiceName, deploys::Versions, tables::Table};
 use serde::{Deserialize, Serialize};
 
 pub use self::routes::{no_balancer, rejected_route, routes_are_off};
+pub use crate::cause::Cause;
 use crate::{
     barriers::{Balancers, Instances, Reported, Survey, Target, Tracker},
     engine::{Copies, Engine},
-    traffic::TrafficLog,
+    traffic::{TrafficLog, pause_of},
 };
 
 /// The maximum number of problems of one service.
@@ -52,28 +53,6 @@ pub enum State {
     Degraded,
     /// Its requests fail, or none of its copies works.
     Failing,
-}
-
-/// The kind of a problem. An earlier variant may be the cause of a later one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "availability.proto describes the variants")]
-pub enum Cause {
-    Pause,
-    NoBalancer,
-    Dependency,
-    Crash,
-    Hang,
-    FailedCheck,
-    MissingCopy,
-    RejectedRoute,
-    ClosedPort,
-    NoInstance,
-    Expired,
-    Overload,
-    FailedRequests,
-    Deploy,
-    DifferentSetup,
-    NewLeader,
 }
 
 /// One reason why a service is not well.
@@ -335,35 +314,6 @@ impl State {
             State::Failing => "failing",
         }
     }
-}
-
-impl Cause {
-    /// Returns the name in metrics.
-    pub fn name(self) -> &'static str {
-        match self {
-            Cause::Pause => "pause",
-            Cause::NoBalancer => "no_balancer",
-            Cause::Dependency => "dependency",
-            Cause::Crash => "crash",
-            Cause::Hang => "hang",
-            Cause::FailedCheck => "failed_check",
-            Cause::MissingCopy => "missing_copy",
-            Cause::RejectedRoute => "rejected_route",
-            Cause::ClosedPort => "closed_port",
-            Cause::NoInstance => "no_instance",
-            Cause::Expired => "expired",
-            Cause::Overload => "overload",
-            Cause::FailedRequests => "failed_requests",
-            Cause::Deploy => "deploy",
-            Cause::DifferentSetup => "different_setup",
-            Cause::NewLeader => "new_leader",
-        }
-    }
-}
-
-/// Returns the pause or the stop that an operator has ordered for `service`.
-pub(crate) fn pause_of(catalog: &Catalog, service: &ServiceName) -> Option<Pause> {
-    serde_json::from_slice(&catalog.table(Table::Pauses).get(service.as_str())?.value).ok()
 }
 
 /// Returns the first few of `names`.

@@ -30,7 +30,6 @@ pub use self::{
     },
     window::{HISTORY, Point, STEP, WINDOW},
 };
-use crate::service_states::pause_of;
 
 /// The maximum number of versions with a history, over all services. Each takes about 12 KiB.
 pub const VERSIONS_MAX: usize = 5_000;
@@ -262,4 +261,9 @@ impl TrafficLog {
         let samples = kept.samples.into_iter().map(sample).collect();
         Recent { samples, refused: kept.refused, is_quiet: self.is_quiet(service, now) }
     }
+}
+
+/// Returns the pause or the stop that an operator has ordered for `service`.
+pub(crate) fn pause_of(catalog: &Catalog, service: &ServiceName) -> Option<Pause> {
+    serde_json::from_slice(&catalog.table(Table::Pauses).get(service.as_str())?.value).ok()
 }

@@ -120,8 +120,8 @@ async fn commands_report_each_result_with_its_exit_code() {
     run(url, "deploy web v3 --hold 0s --manual --detach", 0, "deploy 4 is running").await;
     assert_eq!(run(url, "promote web -o json", 0, "").await.json()["outcome"], "promoted");
 
-    for _ in 0..2 {
-        run(url, "rollback web", 0, "web: rolled back from v3 to v2").await;
+    for result in ["web: rolled back from v3 to v2", "web: nothing changed"] {
+        run(url, "rollback web", 0, result).await;
         assert_eq!(ids(&client).await, ["10.0.0.7-v2"]);
     }
     let stop = CancellationToken::new();
@@ -264,7 +264,7 @@ async fn orders_output_and_placements_pass_through_another_node_and_a_backup() {
         async || client.placements(None).await.is_ok_and(|all| all.value.iter().any(|it| it.ready == 2));
     until("both copies", is_ready).await;
 
-    run(url, "deploy jbos v2", 0, r#"did you mean "jobs"?"#).await;
+    run(url, "deploy jbos v2", 3, r#"did you mean "jobs"?"#).await;
     run(url, "restart jbos", 6, "no `registryctl run` or `install` of jbos").await;
     run(url, "restart jobs --check login", 2, "--check takes paths").await;
     run(url, "restart jobs --check /login", 6, "jobs is a worker").await;

@@ -33,9 +33,7 @@ async fn routes_are_replaced_checked_and_removed() {
     let node = &cluster.nodes[0].rest;
     let set =
         run(node, "service set web --route shop.example.com --route example.com/shop --strip-prefix").await;
-    assert!(
-        set.expect(0, "no balancer takes stored routes").out.contains("example.com/shop, shop.example.com")
-    );
+    assert!(set.expect(0, "no balancer is connected").out.contains("example.com/shop, shop.example.com"));
     let spelt = "service set web --route HTTPS://Shop.Example.COM./ --route example.com/shop/ --strip-prefix --dry-run";
     assert_eq!(run(node, spelt).await.expect(0, "").out, "nothing would change\n");
 
@@ -166,7 +164,7 @@ async fn wait_and_listing_follow_the_balancers_reports() {
     });
     until_listed("failed at on: unknown policy").await;
     let doctor = run(node, "doctor").await.expect(1, "");
-    assert!(doctor.out.contains("the route a.com/shop of web: failed at on: unknown policy"), "{doctor:?}");
+    assert!(doctor.out.contains("web: the route a.com/shop has failed at on: unknown policy"), "{doctor:?}");
     run(node, "service set web --route a.com/shop --wait").await.expect(6, "failed at on (unknown policy)");
     let waited = client.wait_for_routes("web", update.position.revision, Duration::ZERO).await;
     assert_eq!(waited.expect_err("the route has failed").code(), Code::Precondition);
@@ -210,8 +208,8 @@ async fn restore_keeps_the_routes_and_the_owners_of_their_hosts() {
         json!({"restored": 1, "kept": 2, "removed": 1, "skipped": 0})
     );
     assert_eq!(listed(to).await, listed(from).await);
-    run(to, "service set api --route a.com/checkout").await.expect(6, "belongs to the service web");
-    run(to, "service set web --route a.com/new").await.expect(0, "added");
+    run(to, "service set api --replace --route a.com/checkout").await.expect(6, "belongs to the service web");
+    run(to, "service set web --replace --route a.com/new").await.expect(0, "added");
 }
 
 #[tokio::test]
@@ -225,7 +223,7 @@ async fn policy_is_lifted_only_on_request() {
     set("--route none --policy office").await.expect(2, "without --policy");
     set("--route a.com --policy office --strip-prefix").await.expect(0, "--strip-prefix has no effect");
     for flags in ["--route a.com --route b.com", "--route b.com --dry-run", "--route *.com --min-ready 1"] {
-        set(flags).await.expect(6, "without the policy office");
+        set(&format!("--replace {flags}")).await.expect(6, "without the policy office");
     }
     let added = run(node, "run web --port auto --route a.com/x --route b.com -- true").await;
     assert!(
@@ -236,7 +234,9 @@ async fn policy_is_lifted_only_on_request() {
     set("--add --route b.com --allow-public").await.expect(0, "added b.com/");
     let file = write(&dir, &run(node, "routes web -o json").await.out);
     assert_eq!(set(&format!("--routes-file {file} --dry-run")).await.out, "nothing would change\n");
-    set("--route a.com --allow-public").await.expect(0, "the policy office no longer applies to a.com/");
+    set("--replace --route a.com --allow-public")
+        .await
+        .expect(0, "the policy office no longer applies to a.com/");
 }
 
 #[tokio::test]
@@ -247,7 +247,8 @@ async fn restart_does_not_undo_a_removal() {
     let change = async |change| client.set_routes("web", change).await.expect("a change").value;
     change(RoutesChange::replace([r#"{"match": {"host": ["a.com", "b.com"]}}"#])).await;
     let as_install = RoutesChange::add_missing(["a.com"]).add_removed();
-    for (flags, added) in [("--route none", 1), ("--route staff.com --policy office", 0), ("--route none", 0)]
+    for (flags, added) in
+        [("--route none", 1), ("--replace --route staff.com --policy office", 0), ("--route none", 0)]
     {
         run(node, &format!("service set web {flags}")).await.expect(0, "removed");
         let restart = run(node, "run web --port auto --route A.com. -- true").await;
@@ -361,9 +362,10 @@ async fn add_keeps_the_other_routes_and_their_policies() {
     let node = &cluster.nodes[0].rest;
     let set = async |flags: &str| run(node, &format!("service set web {flags}")).await;
     set("--route a.com").await.expect(0, "");
-    set("--route a.com/admin --policy office").await.expect(0, "with --add, the others stay");
+    set("--route a.com/admin --policy office").await.expect(6, "give --add to keep them");
+    set("--replace --route a.com/admin --policy office").await.expect(0, "removed a.com/");
     set("--add --route a.com").await.expect(0, "added a.com/");
-    set("--route a.com --route b.com").await.expect(6, "--add");
+    set("--replace --route a.com --route b.com").await.expect(6, "--add");
     for flags in ["--route a.com/x --route b.com", "--route a.com/x --strip-prefix"] {
         set(&format!("--add {flags}")).await.expect(6, "--allow-public");
     }
@@ -383,7 +385,7 @@ async fn removed_policy_is_remembered_until_it_is_lifted() {
     let node = &cluster.nodes[0].rest;
     let set = async |flags: &str| run(node, &format!("service set web {flags}")).await;
     for (protected, public) in [("a.com/admin", "a.com"), ("a.com/admin --strip-prefix", "b.com/x")] {
-        set(&format!("--route {protected} --policy office")).await.expect(0, "");
+        set(&format!("--replace --route {protected} --policy office")).await.expect(0, "");
         set("--route none").await.expect(0, "");
         for flag in ["--route", "--add --route"] {
             set(&format!("{flag} {public}")).await.expect(6, "a.com/admin, which had the policy office");

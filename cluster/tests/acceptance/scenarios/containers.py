@@ -33,7 +33,7 @@ def check_deploys(site: Visitor, host: Machine, images: Images) -> None:
 def check_recovery(site: Visitor, host: Machine, engine: Engine) -> None:
     def restart_docker() -> None:
         engine.stop()
-        eventually("doctor names the host", lambda: f"boxed has no ready copy on {host.address}" in host.output("registryctl doctor"))
+        eventually("doctor names the host", lambda: f"boxed: no ready copy on {host.address}" in host.output("registryctl doctor"))
         engine.start(live_restore=True)
 
     supervisor, since = host.supervisor("boxed"), time.time()

@@ -100,7 +100,7 @@ def missing_copy_is_named(world: World) -> None:
         page.get_by_role("link", name="web", exact=True).first.wait_for()
         # Each pattern captures a service that lacks its copy on that host.
         reports = {
-            "doctor": (lambda: first.output("registryctl doctor"), rf"(\w+) has no ready copy on {broken.address}"),
+            "doctor": (lambda: first.output("registryctl doctor"), rf"(\w+): no ready copy on {broken.address}"),
             "services": (lambda: first.run("registryctl services"), rf"(?m)^(\w+) .*2/3.*{broken.address}"),
             "the metric": (lambda: first.run(scrape), rf'registry_placement_failing{{host="{broken.address}",service="(\w+)"}} 1'),
             "the page": (

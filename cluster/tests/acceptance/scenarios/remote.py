@@ -51,13 +51,13 @@ def other_secret_is_named(world: World) -> None:
     with customers(world):
         # An earlier step may have given the site other flags.
         computer.run(install_commands()[0])
-        assert "web has other" not in computer.run("registryctl doctor", (0, 1))
+        assert "it has other" not in computer.run("registryctl doctor", (0, 1))
         computer.run(web)
-        finding = rf"web has other variables on {odd.address} than on"
+        finding = rf"web: it has other variables on {odd.address} than on"
         within(30, "doctor names the host", lambda: re.search(finding, computer.run("registryctl doctor", (0, 1))), time.monotonic())
         assert "another-secret" not in computer.run("registryctl doctor; registryctl services; registryctl services -o json", (0, 1))
         assert computer.run(install_commands()[0]).count("unchanged") == 2
-        assert "web has other" not in computer.run("registryctl doctor", (0, 1))
+        assert "it has other" not in computer.run("registryctl doctor", (0, 1))
 
 
 def fourth_host(world: World) -> None:

@@ -65,7 +65,7 @@ fn stored_and_tag_routes_get_certificates_and_the_wait_covers_them() {
             rig.exits(0, "service set other --route example.org --route *.apps.example.com --wait").await;
         assert!(output.contains("example.org gets no certificate: acme.hosts"));
         assert!(output.contains("acme.dnsHook") && !output.contains("the certificates are served"));
-        let set = "service set other --route dead.example.com --wait --deadline 2s";
+        let set = "service set other --replace --route dead.example.com --wait --deadline 2s";
         eventually("the wait says what to fix", LIMIT, async || {
             rig.exits(4, set).await.contains("dead.example.com does not resolve to a balancer")
         })

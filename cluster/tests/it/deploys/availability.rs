@@ -18,11 +18,13 @@ fn host_without_a_ready_copy_is_named_until_it_has_one() {
         let mut first = worker(cluster, "127.0.0.2", "exec sleep 600");
         let _second = worker(cluster, "127.0.0.3", "[ -e release ] || exit 3; exec sleep 600");
         shows(cluster, 0, "services", &["1/2 workers", "127.0.0.3: exited with 3"]).await;
-        shows(cluster, 1, "doctor", &["jobs has no ready copy on 127.0.0.3: exited with 3"]).await;
+        shows(cluster, 1, "doctor", &["jobs: no ready copy on 127.0.0.3: exited with 3"]).await;
         assert_eq!((failing("127.0.0.2").await, failing("127.0.0.3").await), (Some(0.0), Some(1.0)));
 
         fs::write(cluster.dir().join("release"), "").expect("the directory is writable");
-        assert!(!shows(cluster, 0, "services", &["2/2 workers"]).await.contains("PROBLEM"));
+        let listed =
+            shows(cluster, 0, "services", &["2/2 workers", "warning", "127.0.0.3 has crashed"]).await;
+        assert!(!listed.contains("no ready copy"), "{listed}");
         first.kill().await.expect("it is our child");
         shows(cluster, 4, "logs jobs", &["the output of 127.0.0.2 is missing", "127.0.0.3 registryctl |"])
             .await;
@@ -31,7 +33,7 @@ fn host_without_a_ready_copy_is_named_until_it_has_one() {
         assert_eq!((failing("127.0.0.2").await, failing("127.0.0.3").await), (Some(1.0), Some(0.0)));
 
         client(cluster).remove_placement("jobs", "127.0.0.2").await.expect("the registry responds");
-        shows(cluster, 0, "doctor", &["no host lacks a copy"]).await;
+        shows(cluster, 0, "doctor", &["127.0.0.3 has crashed"]).await;
         assert_eq!(failing("127.0.0.2").await, None);
     });
 }

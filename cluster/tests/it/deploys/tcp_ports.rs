@@ -68,7 +68,7 @@ fn port_follows_the_tag_and_names_what_keeps_it_closed() {
             ctl(cluster, 2, "service set db --internal --tcp-port 8081").await.contains("flux uses itself")
         );
         let occupant = std::net::TcpListener::bind(address).expect("the port is free");
-        assert!(ctl(cluster, 4, &set).await.contains("the TCP port of db is closed at the balancer lb-1"));
+        assert!(ctl(cluster, 4, &set).await.contains("its TCP port is closed at the balancer lb-1"));
         shows(cluster, 1, "doctor", &["PROBLEM", &format!("cannot listen on {address}")]).await;
         drop(occupant);
         shows(cluster, 0, &set, &["TCP PORT"]).await;

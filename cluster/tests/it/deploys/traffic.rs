@@ -73,7 +73,7 @@ fn a_release_that_passes_its_health_check_but_fails_requests_is_reported() {
         let states = [0, 1].map(|index| instances["instances"][index]["traffic"]["failing"].as_bool());
         assert_eq!(states, [Some(false), Some(true)]);
         let findings = expect(cluster, 1, &["doctor"]).await;
-        let finding = "web failed 20 of 40 requests (50%) in the last minute; version v2 failed 20 of 20; 1 failing instance: web-v2";
+        let finding = "web: 20 of 40 requests failed in the last minute; version v2 failed 20 of 20; 1 failing instance: web-v2";
         assert!(findings.contains(finding), "{findings}");
         let node = &nodes[&leader(cluster).await];
         assert_eq!(metric(node, "registry_service_failures_total").await, 20.0);

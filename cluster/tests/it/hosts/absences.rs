@@ -157,7 +157,7 @@ fn removal_of_the_last_balancer_leaves_a_problem() {
         first.stop_last().await;
         first.ctl("balancers remove first").await.ok();
         let report = first.ctl("doctor").await;
-        assert!(report.code == 1 && report.out.contains("no balancer runs"), "{report:?}");
+        assert!(report.code == 1 && report.out.contains("no balancer is connected"), "{report:?}");
     });
 }
 

@@ -309,7 +309,7 @@ fn balancer_keeps_its_tcp_ports_and_the_policy_that_a_rollback_has_removed() {
 
         machine.start_node();
         machine.await_voters(1).await;
-        machine.ctl("service set kept --route kept.test/new").await.ok();
+        machine.ctl("service set kept --replace --route kept.test/new").await.ok();
         eventually("the balancer has read the registry's routes", TIMEOUT, async || {
             machine.read("var/lib/flux-balancer/endpoints-first.json").contains("/new")
         })

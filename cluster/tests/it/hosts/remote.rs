@@ -121,7 +121,7 @@ fn one_command_sets_up_all_hosts_and_doctor_names_one_that_differs() {
         let doctor = site.ctl("doctor", &[]).await.out;
         assert!(
             doctor.contains(&site.hosts[1].address.to_string())
-                && doctor.contains("web has other variables on"),
+                && doctor.contains("web: it has other variables on"),
             "{doctor}"
         );
         assert!(!doctor.contains("haddock") && !doctor.contains("other flags"), "{doctor}");

@@ -6,7 +6,7 @@ use flux_input::command;
 use flux_session::{CliError, Session};
 use futures_util::future::LocalBoxFuture;
 
-use crate::{expired, pause, states};
+use crate::{expired, states};
 
 /// The maximum number of ids in a hint.
 const IDS_MAX: usize = 5;
@@ -60,7 +60,7 @@ pub(crate) async fn require_known(session: &Session<'_>, service: &str) -> Resul
     if has_instances
         || !Box::pin(session.client.placements(Some(service))).await.map_err(failed)?.value.is_empty()
         || Box::pin(has_tcp_port()).await?
-        || pause::read(session, service).await.map_err(failed)?.is_some()
+        || session.client.read_table(Table::Pauses, service).await.map_err(failed)?.rows.contains_key(service)
         || !expired::read(&session.client, Some(service)).await.is_empty()
     {
         return Ok(());

@@ -392,10 +392,8 @@ impl Draw {
         }
         self.change(command);
         // The setting of another service must not keep `doctor` and the heartbeat from noticing a fault of these.
-        if self.uses("--alerts", 50) {
-            let alerts = self.pick(&["--alerts=off", "--alerts=on"]);
-            self.change(Invocation::new(Action::Other, "service set", &["staging"]).with(alerts));
-        }
+        let alerts = if self.steps.len().is_multiple_of(2) { "--alerts=off" } else { "--alerts=on" };
+        self.steps.push(Step::Run(Invocation::new(Action::Other, "service set", &["staging"]).with(alerts)));
     }
 
     fn pause(&mut self, service: Service) {

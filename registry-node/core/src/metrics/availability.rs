@@ -68,9 +68,7 @@ pub fn gather(placements: &[Placement], routed: &[UnservedRoutes], states: &[Ser
         if *state != State::Unknown {
             is_failing.with_label_values(&[service.as_str()]).set((*state == State::Failing).into());
         }
-        if *is_off {
-            alerts_off.with_label_values(&[service.as_str()]).set(1);
-        }
+        alerts_off.with_label_values(&[service.as_str()]).set((*is_off).into());
     }
     exposition.gather()
 }

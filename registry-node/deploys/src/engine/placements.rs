@@ -23,7 +23,7 @@ use super::{
     record::clip,
     supervisors::{SUPERVISOR_ID_KEY, Supervisor, Supervisors, VANISHED_AFTER},
 };
-use crate::{barriers::Readiness, service_states::Cause};
+use crate::{barriers::Readiness, cause::Cause};
 
 /// A placement that is not installed ends after this much silence.
 const SILENCE_MAX: Duration = Duration::from_hours(1);

@@ -16,11 +16,11 @@ pub(super) fn problems(subject: &Subject<'_>) -> Vec<Problem> {
     let mut problems = rejections(subject);
     problems
         .extend([expired(subject), failed_checks(subject), warning_checks(subject)].into_iter().flatten());
+    problems.extend(balancers(subject));
     if let Some(pause) = &subject.pause {
         problems.push(paused(subject, pause));
         return problems;
     }
-    problems.extend(balancers(subject));
     // Requests wait during a deploy that stops the old copies first, and expired instances serve.
     if !subject.versions.orders.stops_old && subject.expired().next().is_none() {
         problems.extend(subject.instances.unserved.iter().map(|shortage| unserved(subject, shortage)));

@@ -86,7 +86,13 @@ async fn running_version_stays() {
 #[tokio::test]
 async fn host_that_waits_for_its_token_keeps_its_version() {
     let follower = format!("{V2} --meta flux-follower=a");
-    let old = Site::with(&["deploy web v2", &follower, "token create web --grant register:web"]).await;
+    let old = Site::with(&[
+        "service set web --route web.test",
+        "deploy web v2",
+        &follower,
+        "token create web --grant register:web",
+    ])
+    .await;
     let (file, new) = (old.save().await, Site::with(&[]).await);
     let host = async {
         until("the token is back", async || new.run("token list").await.out.contains("web")).await;
@@ -173,7 +179,7 @@ async fn replace_neither_publishes_nor_unroutes_a_service() {
     let file = site.save().await;
     for line in [
         "service set pay --internal=true --route none",
-        "service set web --route new.test",
+        "service set web --replace --route new.test",
         "service stop web",
     ] {
         site.run(line).await;
@@ -221,8 +227,9 @@ async fn only_brings_back_deleted_keys_and_leaves_all_else() {
 
 #[tokio::test]
 async fn only_reverts_the_version_of_one_service() {
-    let old = Site::with(&["deploy web v1", "deploy api v1"]).await;
-    let site = Site::with(&["deploy web v2", "deploy api v2"]).await;
+    let routes = ["service set web --route web.test", "service set api --route api.test"];
+    let old = Site::with(&[routes, ["deploy web v1", "deploy api v1"]].concat()).await;
+    let site = Site::with(&[routes, ["deploy web v2", "deploy api v2"]].concat()).await;
     let file = old.save().await;
     site.restore(&file, "--only versions:web --revert versions").await;
     assert_eq!(site.records("version").await, ["api v2", "web v1"]);

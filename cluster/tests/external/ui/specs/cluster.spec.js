@@ -48,7 +48,7 @@ test("when its own node dies, the page keeps its data, shows its age and then ca
   await cluster.run("kill", own.name);
   const banner = page.locator("main > .banner");
   await expect(connection(page)).toHaveText("unreachable");
-  await expect(banner).toContainText(/is unreachable\. The data is from [\d:]+, [1-9]\d* s ago/);
+  await expect(banner).toContainText(/is unreachable\. The list of instances is from [\d:]+, [1-9]\d* s ago/);
   await expect(row(page, "kept-1")).toBeVisible();
   await expect(banner.getByRole("link", { name: leader.name })).toHaveAttribute("href", `${leader.url}/ui/#/services/kept`);
   await checkAccessibility(page, "unreachable");

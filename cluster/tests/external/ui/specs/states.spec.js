@@ -7,7 +7,7 @@ const crash = (site, { url }) => site.cluster.client.get(`${url}/crash`).catch((
 
 test("a crash that ends its supervisor keeps its status and its last lines, and the history names it", async ({ page, start }) => {
   const site = await start();
-  const [followed, fixed] = [await site.run("shop", "--follow --version v1"), await site.run("blog", "--version v1")];
+  const [followed, fixed] = [await site.run("shop", "--follow --version v1"), await site.run("blog", "--port auto --version v1")];
   await site.expectState(page, "shop", "ok");
   for (const instance of [followed, fixed]) await crash(site, instance);
   await site.expectState(page, "shop", "failing", "crash", "exited with 3, and its supervisor has exited");

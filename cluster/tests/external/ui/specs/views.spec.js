@@ -115,7 +115,7 @@ test("hostile text in every field stays text, in every view and across reloads",
     await page.getByRole("searchbox").fill(tag);
     await page.reload();
     await expect(page.locator("td.id")).toHaveText([escaped(service)]);
-    await follow(page.getByRole("link", { name: escaped(service) }));
+    await follow(region(page, "All services").getByRole("link", { name: escaped(service) }));
     await page.reload();
     await expect(page).toHaveTitle(`${escaped(service)} · flux`);
     await expectText(instance.id, version, zone);

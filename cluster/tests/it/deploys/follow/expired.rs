@@ -36,7 +36,7 @@ fn expired_instances_serve_until_an_operator_ends_that() {
         let site = Site::start(cluster, 2, FLAGS).await;
         let (ids, traffic) = (ids(&site).await, Traffic::at_rate(cluster, 20));
         (0..2).for_each(|nth| site.signal(nth, Signal::SIGSTOP));
-        let expected = ["web has 2 instances expired and still serving", &ids[0], &ids[1]];
+        let expected = ["web: 2 instances expired and still serving", &ids[0], &ids[1]];
         let findings = shows(cluster, 1, "doctor", &expected).await;
         assert!(!findings.contains("its route at"), "{findings}");
         shows(cluster, 0, "instances web", &["expired, serving", &ids[0], "lb-1"]).await;
@@ -53,11 +53,11 @@ fn expired_instances_serve_until_an_operator_ends_that() {
 
         cluster.stop("lb-1").await.expect("it is running");
         cluster.start("lb-1").await.expect("it is stopped");
-        shows(cluster, 1, "doctor", &["web has 2 instances expired"]).await;
+        shows(cluster, 1, "doctor", &["web: 2 instances expired"]).await;
         responds(cluster, 200).await;
 
         site.expect(0, &format!("drain {} --wait", ids[0])).await;
-        shows(cluster, 1, "doctor", &["web has 1 instance expired"]).await;
+        shows(cluster, 1, "doctor", &["web: 1 instance expired"]).await;
         site.expect(0, &format!("deregister {}", ids[1])).await;
         responds(cluster, 503).await;
 
@@ -77,7 +77,7 @@ fn balancer_that_was_down_tells_an_expiry_from_a_deregistration() {
         site.registry.deregister(&before[0], None).await.expect("the registry runs");
         eventually("the other lease expires", TIMEOUT, async || ids(&site).await.is_empty()).await;
         cluster.start("lb-1").await.expect("it is stopped");
-        let expected = format!("web has 1 instance expired and still serving: {}", before[1]);
+        let expected = format!("web: 1 instance expired and still serving: {}", before[1]);
         shows(cluster, 1, "doctor", &[&expected]).await;
         responds(cluster, 200).await;
         (0..2).for_each(|nth| site.signal(nth, Signal::SIGCONT));

@@ -12,7 +12,7 @@ fn slow_plan() -> DeployPlan {
 
 /// Reaches the trial of v2, in which v1 fails most requests and v2 none.
 fn broken_by_migration(plan: DeployPlan) -> World {
-    let mut world = World::new(&["a"]);
+    let mut world = World::new(&["a", "b"]);
     world.deploy("v2", plan).unwrap();
     world.reach(Phase::Trial, 10);
     world.pass(SECOND);
@@ -47,10 +47,14 @@ fn a_manual_deploy_still_waits() {
 #[test]
 fn nothing_rolls_back_by_itself_to_the_version_that_fails_more() {
     let mut world = broken_by_migration(slow_plan());
-    world.count("a-v2", tally(300, 1_000));
+    let copies = &mut world.hosts.get_mut("b").unwrap().copies;
+    copies.iter_mut().find(|copy| copy.version == "v2").unwrap().state = CopyState::Failed;
     world.pass(60 * SECOND);
     let deploy = world.latest();
     assert_eq!((deploy.outcome, deploy.stage().share), (None, 100), "{deploy:?}");
+    assert!(deploy.reason.starts_with("it is not rolled back, because v1 failed 80 of 90"), "{deploy:?}");
+    world.request(Request::RollBack { id: 0, to: Some("v1".to_owned()) }).unwrap();
+    world.reach(Phase::Done, 0);
 }
 
 #[test]
@@ -62,7 +66,7 @@ fn a_rollback_to_the_version_that_has_lost_must_name_it() {
     assert!(refusal.contains("v1 failed 80 of 90") && refusal.contains("rollback web --to v1"), "{refusal}");
     world.request(Request::RollBack { id: 0, to: Some("v1".to_owned()) }).unwrap();
     world.reach(Phase::Done, 100);
-    assert_eq!(world.instances(), ["a-v1"]);
+    assert_eq!(world.instances(), ["a-v1", "b-v1"]);
 }
 
 #[test]
