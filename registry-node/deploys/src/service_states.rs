@@ -131,7 +131,9 @@ impl<'a> Knowledge<'a> {
         let mut used = BTreeMap::<ServiceName, State>::new();
         names.into_iter().map(move |service| {
             let mut state = self.own_state(&service, &mut survey);
-            if state.problems.iter().any(Problem::may_come_from_dependency) {
+            // Without a balancer, every service is failing.
+            let lacks_balancer = state.problems.iter().any(|problem| problem.cause == Cause::NoBalancer);
+            if !lacks_balancer && state.problems.iter().any(Problem::may_come_from_dependency) {
                 let dependencies = self.engine.used_by(&service).into_iter().map(|name| {
                     let look = || {
                         self.own_state(&name, &mut Survey::new(self.tracker, self.catalog, Some(&name))).state

@@ -78,7 +78,10 @@ async fn commands_report_each_result_with_its_exit_code() {
     until("the first copy", async || ids(&client).await.len() == 1).await;
     run(url, "rollback web", 3, "web has had no deploy").await;
     run(url, "deploy wbe v1", 3, "did you mean \"web\"?").await;
-    run(url, "service set idle --route idle.test", 0, "idle.test").await;
+    for line in ["deploys wbe", "routes wbe", "service get wbe"] {
+        run(url, line, 0, "no service is named \"wbe\" yet; did you mean \"web\"?").await;
+    }
+    run(url, "service set idle --route idle.test", 0, "no service is named").await;
     run(url, "deploy idle v1", 0, "idle: recorded v1").await;
     run(url, "deploy idle v1", 0, "idle: v1 is already recorded, but no instance of it is up").await;
     run(url, "service set idle --route www.test", 6, "would remove these routes of idle: idle.test/").await;

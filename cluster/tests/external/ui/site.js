@@ -26,9 +26,9 @@ class Site {
   }
 
   /** Runs the program under `registryctl run SERVICE FLAGS`, and returns its instance once the balancers have it. */
-  async run(service, flags) {
+  async run(service, flags, env = {}) {
     const command = ["registryctl", "run", service, "--capture", "--host", "127.0.0.1", ...flags.split(" "), "--", process.execPath, "-e", PROGRAM];
-    const child = spawn(process.env.CLUSTER, command, { env: { ...this.env, STATE_DIRECTORY: join(this.cluster.dir, service) }, stdio: ["ignore", "ignore", "pipe"] });
+    const child = spawn(process.env.CLUSTER, command, { env: { ...this.env, ...env, STATE_DIRECTORY: join(this.cluster.dir, service) }, stdio: ["ignore", "ignore", "pipe"] });
     const supervisor = { child, exited: once(child, "exit"), log: "" };
     child.stderr.on("data", (chunk) => (supervisor.log += chunk));
     this.supervisors.push(supervisor);

@@ -21,7 +21,7 @@ pub(crate) use self::flags::{
 use self::presence::{Presence, read_presence, require_running};
 pub(crate) use self::rollback::roll_back;
 use crate::balancers::outwait_silence;
-use crate::names::require_known;
+use crate::names::{require_known, warn_if_unknown};
 
 /// The exit codes of a deploy that was rolled back, and of one that waits for a promotion.
 const ROLLED_BACK: u8 = 7;
@@ -127,6 +127,9 @@ pub(crate) async fn list(session: &mut Session<'_>, what: &List) -> Result<(), C
         };
         let deploy = follow(session, deploy.clone()).await?;
         return conclude(session, &deploy);
+    }
+    if let Some(service) = what.service.as_deref().filter(|_| deploys.is_empty()) {
+        warn_if_unknown(session, service).await;
     }
     if session.output.json {
         return session.print_while_read(&line(&json!({ "services": services })));

@@ -74,3 +74,14 @@ pub(crate) async fn require_known(session: &Session<'_>, service: &str) -> Resul
         false => Ok(()),
     }
 }
+
+/// For a command that also makes sense before its service exists.
+pub(crate) async fn warn_if_unknown(session: &Session<'_>, service: &str) {
+    if let Err(error @ CliError::NoService { .. }) = Box::pin(require_known(session, service)).await {
+        let hint = match explain(session, &error).await {
+            Some(CliError::NotFound { hint, .. }) => format!("; {hint}"),
+            _ => String::new(),
+        };
+        session.log(&format!("warning: no service is named {service:?} yet{hint}"));
+    }
+}

@@ -29,6 +29,9 @@ pub(crate) async fn list(session: &mut Session<'_>, what: &List) -> Result<(), C
         return session.print(&line(&json!({ "routes": to_json(&list.routes), "warnings": list.warnings })));
     }
     if list.routes.is_empty() {
+        if let Some(service) = &what.service {
+            crate::names::warn_if_unknown(session, service).await;
+        }
         let service = what.service.as_deref().unwrap_or("SERVICE");
         session.log(&format!(
             "there are no routes; add one with `{set}`",

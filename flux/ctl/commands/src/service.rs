@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use tokio::time::Instant;
 
 use crate::routes::{self, ChangeFlags};
-use crate::{barriers, certs, pause, tcp_ports};
+use crate::{barriers, certs, names, pause, tcp_ports};
 
 /// The registry's limit for `--min-drain`.
 const MIN_DRAIN_MAX: Duration = Duration::from_secs(3_600);
@@ -128,6 +128,9 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
         Command::Get { service } => {
             let answer = session.client.service_settings(service).await;
             let answer = answer.map_err(|error| CliError::call(format!("cannot read {service:?}"), error))?;
+            if !answer.value.services.contains_key(service) {
+                names::warn_if_unknown(session, service).await;
+            }
             let stored = Some(routes::stored(session, service).await?).filter(|stored| !stored.is_empty());
             let pause = pause::read(session, service).await;
             let pause = pause.map_err(|error| CliError::call(format!("cannot read {service:?}"), error))?;
@@ -171,6 +174,9 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         // Routes that are refused must leave the settings unchanged too.
         Some(new) if has_settings => drop(new.check(&client).await?),
         _ => {}
+    }
+    if !has_settings {
+        names::warn_if_unknown(session, service).await;
     }
     let has_calls = !change.calls.is_empty();
     let answer = match has_settings {

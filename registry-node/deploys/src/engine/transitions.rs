@@ -328,6 +328,12 @@ pub fn for_backup(key: &str, row: &Arc<[u8]>) -> Arc<[u8]> {
 fn roll_back(deploy: &mut Deploy, ending: Ending, reason: String, at_ms: u64) {
     (deploy.outcome, deploy.awaits_promotion) = (Some(DeployOutcome::RolledBack), false);
     (deploy.ending, deploy.reason) = (Some(ending), reason);
+    if deploy.has_assigned_command {
+        deploy.note(format!(
+            "what --before-deploy has changed is not undone, so check that {} works",
+            deploy.from
+        ));
+    }
     deploy.stages.push(stage(Phase::RollingBack, 0, at_ms));
 }
 

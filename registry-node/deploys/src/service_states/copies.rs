@@ -13,6 +13,8 @@ pub(super) fn problems(subject: &Subject<'_>) -> Vec<Problem> {
     let mut problems = Vec::new();
     for host in &subject.copies {
         problems.extend(match host.cause {
+            // The port of a stopped process still accepts the balancers' connections.
+            Some(Cause::Hang) => Some(lack(subject, host, Cause::Hang, has_ready)),
             Some(cause) => Some(lack(subject, host, cause, serves)),
             None => crashes(host),
         });
@@ -102,7 +104,7 @@ fn waiting_deploy(Subject { known, service, versions, .. }: &Subject<'_>) -> Opt
     let rows = ServiceDeploys::read(known.catalog, service, 1);
     let deploy = rows.running().filter(|deploy| deploy.awaits_promotion)?;
     let message = format!("deploy {}, to {}, waits because {}", deploy.id, deploy.to, deploy.reason);
-    let rollback = match deploy.findings.lead {
+    let rollback = match deploy.danger_of_return() {
         Some(_) => command!("registryctl rollback {} --to {}", service, deploy.from),
         None => command!("registryctl rollback {}", service),
     };

@@ -33,7 +33,7 @@ pub(super) fn problems(subject: &Subject<'_>) -> Vec<Problem> {
     if problems.is_empty() {
         problems.extend(subject.reported.notices.iter().find_map(|(balancer, notice)| {
             let Notice::LessTraffic { id, reason, .. } = notice else { return None };
-            let message = format!("{id} gets less traffic at {balancer}: {reason}");
+            let message = format!("{id} at {balancer}: {reason}");
             let remedy =
                 format!("see `{}`; repair or add instances, or raise a limit that is reached", instances());
             Some(
@@ -87,17 +87,20 @@ fn describe(failures: &Failures<'_>) -> String {
     message
 }
 
-/// Continues a remedy with the command that undoes the last change of version, if that is recent and may be the cause.
+/// Continues a remedy with the way to undo the last change of version, if that is recent and may be the cause.
 fn undo_deploy(Subject { known, service, .. }: &Subject<'_>) -> Option<String> {
     let rows = ServiceDeploys::read(known.catalog, service, HISTORY_MAX);
     let last = rows.deploys.iter().find(|deploy| deploy.changes_code())?;
     let age = Duration::from_millis(known.now_ms.saturating_sub(last.stage().at_ms));
-    if last.outcome != Some(DeployOutcome::Promoted)
-        || age > SUSPECTED_FOR
-        || last.from.is_empty()
-        || last.findings.lead.is_some()
-    {
+    if age > SUSPECTED_FOR || last.from.is_empty() || last.danger_of_return().is_some() {
         return None;
+    }
+    if last.outcome? == DeployOutcome::RolledBack {
+        let advice = format!(
+            "; if the --before-deploy of deploy {} has broken {}, deploy a fix or restore the data",
+            last.id, last.from
+        );
+        return last.has_assigned_command.then_some(advice);
     }
     Some(match (last.undoes, last.kind) {
         (0, _) => format!(

@@ -23,6 +23,14 @@ test("a crash that ends its supervisor keeps its status and its last lines, and 
   await expect(region(page, "History")).toContainText(/deregistered: crashed: exited with 3/);
 });
 
+test("the crash of an installed service names its unit", async ({ page, start }) => {
+  const site = await start();
+  await crash(site, await site.run("shop", "--follow --version v1", { FLUX_INSTALLED: "1" }));
+  await site.expectState(page, "shop", "failing", "crash", "exited with 3");
+  await open(page, site.node, "services/shop");
+  await expect(region(page, "Problems")).toContainText("systemctl start flux-run@shop");
+});
+
 test("a program that keeps exiting has a warning while it runs", async ({ page, start }) => {
   const site = await start();
   await crash(site, await site.run("shop", "--follow --version v1 --restart always"));
@@ -49,7 +57,7 @@ test("requests that hang are not green, and neither is a stopped process", async
   await site.visit("shop.test", "/hang");
   await site.expectState(page, "shop", "warning", "failed_requests", "1 of 1 requests failed");
 
-  const frozen = await site.run("db", "--follow --version v1");
+  const frozen = await site.run("db", "--follow --version v1 --health-check tcp");
   process.kill(frozen.pid, "SIGSTOP");
   try {
     await site.expectState(page, "db", "failing", "hang", "a signal has stopped its process");

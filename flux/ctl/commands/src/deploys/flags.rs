@@ -30,7 +30,7 @@ pub(crate) const ROLLBACK_HELP: &str = "Examples:
   registryctl rollback web --to v1
   registryctl rollback web --abort-command
 
-The command exits with 0 once the rollback is complete, and with 7 if the earlier version starts on too few hosts or no host has a ready copy. Repeating it, or running it after an automatic rollback, changes nothing. It exits with 6 if the deploy has found that the earlier version fails, unless --to names that version.";
+The command exits with 0 once the rollback is complete, and with 7 if the earlier version starts on too few hosts or no host has a ready copy. Repeating it, or running it after an automatic rollback, changes nothing. Unless --to names the earlier version, it exits with 6 if the deploy has found that version failing, or has run --before-deploy with --stop-first.";
 
 #[derive(Debug, Args)]
 pub struct Start {

@@ -135,6 +135,8 @@ impl Service<'_> {
             }
             return Ok(verb.is_some() || !is_running);
         };
+        // The earlier variables return, so no edit is left on trial.
+        let _ = std::fs::remove_file(self.layout.path(&self.trial_variables()));
         let is_interrupted = matches!(error, CliError::Interrupted);
         if is_interrupted && starts_anew {
             units::control(session, "stop", &self.unit).await?;

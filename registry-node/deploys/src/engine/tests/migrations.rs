@@ -78,10 +78,15 @@ fn the_command_of_a_deploy_that_stops_first_runs_while_no_copy_does() {
         world.succeeds(stop_first("v2")),
         "a stop v1, b stop v1, a migrate v2, a start v2, b start v2"
     );
+    assert!(world.request(ROLL_BACK).unwrap_err().contains("rollback web --to v1"));
     world.host("a").fails = vec!["migrate v3"];
     assert_eq!(
         world.fails(stop_first("v3"), "a: exited with 3"),
         "a stop v2, b stop v2, a migrate v3, a start v2, b start v2"
+    );
+    assert_eq!(
+        world.latest().notes,
+        ["what --before-deploy has changed is not undone, so check that v2 works"]
     );
 }
 

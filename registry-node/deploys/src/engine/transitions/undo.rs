@@ -12,6 +12,18 @@ use crate::engine::{
 };
 
 impl Deploy {
+    /// Returns why the old version may not work any more, so that a rollback must name it.
+    pub(crate) fn danger_of_return(&self) -> Option<String> {
+        match (self.kind, self.outcome, self.findings.lead) {
+            (DeployKind::Restart | DeployKind::Refresh, ..) | (_, Some(DeployOutcome::RolledBack), _) => None,
+            (_, _, Some(lead)) => Some(lead.describe(self)),
+            (_, Some(DeployOutcome::Promoted), None) if self.has_assigned_command => {
+                Some(format!("--stop-first has run a --before-deploy with which {} need not work", self.from))
+            }
+            _ => None,
+        }
+    }
+
     /// Returns whether it keeps the version, and a host may now run another image because of it.
     fn has_replaced_image(&self) -> bool {
         self.replaced > 0 && (self.kind == DeployKind::Refresh || self.has_new_image)
@@ -47,14 +59,10 @@ impl ServiceDeploys {
         if let Some(later) = self.deploys.iter().find(|later| later.undoes == deploy.id) {
             return Ok(later.id);
         }
-        if let Some(lead) = deploy.findings.lead
-            && deploy.kind == DeployKind::Version
-            && deploy.outcome != Some(DeployOutcome::RolledBack)
-        {
+        if let Some(danger) = deploy.danger_of_return() {
             return Err(format!(
-                "in deploy {}, {}: deploy a fix, or return to {} nevertheless with `{rollback}`",
+                "in deploy {}, {danger}: deploy a fix, or return to {} nevertheless with `{rollback}`",
                 deploy.id,
-                lead.describe(&deploy),
                 deploy.from,
                 rollback = command!("registryctl rollback {} --to {}", self.service, deploy.from),
             ));
