@@ -44,10 +44,11 @@ async fn results_go_to_stdout_with_exit_code_0() {
         registryctl(&["--endpoints", &url, "services"]),
         port,
         expect![[r#"
-        exit 0
-        SERVICE  INSTANCES  UP
-        pay      1          1
-    "#]],
+            exit 0
+            SERVICE  INSTANCES  UP  STATE
+            pay      1          1   unknown
+            | registryctl: the states are unknown: the fake registry lacks this call
+        "#]],
     )
     .await;
     check(
@@ -64,9 +65,10 @@ async fn results_go_to_stdout_with_exit_code_0() {
         registryctl(&["services", "-o", "json", "--endpoints", &url]),
         port,
         expect![[r#"
-        exit 0
-        {"revision":1,"services":[{"instances":1,"name":"pay","up":1}]}
-    "#]],
+            exit 0
+            {"revision":1,"services":[{"instances":1,"name":"pay","problems":[],"state":"unknown","up":1}]}
+            | registryctl: the states are unknown: the fake registry lacks this call
+        "#]],
     )
     .await;
     let mut from_env = registryctl(&["services", "-o", "json"]);
@@ -75,9 +77,10 @@ async fn results_go_to_stdout_with_exit_code_0() {
         from_env,
         port,
         expect![[r#"
-        exit 0
-        {"revision":1,"services":[{"instances":1,"name":"pay","up":1}]}
-    "#]],
+            exit 0
+            {"revision":1,"services":[{"instances":1,"name":"pay","problems":[],"state":"unknown","up":1}]}
+            | registryctl: the states are unknown: the fake registry lacks this call
+        "#]],
     )
     .await;
 }

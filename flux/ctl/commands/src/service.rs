@@ -128,7 +128,7 @@ pub(crate) async fn run(session: &mut Session<'_>, command: &Command) -> Result<
         Command::Get { service } => {
             let answer = session.client.service_settings(service).await;
             let answer = answer.map_err(|error| CliError::call(format!("cannot read {service:?}"), error))?;
-            if !answer.value.services.contains_key(service) {
+            if answer.value.services.get(service).is_none_or(|own| *own == ServiceSettings::default()) {
                 names::warn_if_unknown(session, service).await;
             }
             let stored = Some(routes::stored(session, service).await?).filter(|stored| !stored.is_empty());

@@ -47,8 +47,8 @@ fn traffic_follows_the_other_columns() {
     let instance = |id: &str| Instance::new("web", "h", 1).id(id);
     let output = Output { json: false };
     expect![[r#"
-        SERVICE  INSTANCES  UP  STATE    RATE   FAILED  P95    VERSIONS                                                              PROBLEM
-        idle     2          2   unknown  -      -       -      -                                                                     -
+        SERVICE  INSTANCES  UP  STATE    RATE   FAILED  P95    VERSIONS                                                                PROBLEM
+        idle     2          2   unknown  -      -       -      -                                                                       -
         web      2          2   warning  200/s  1.0%    3.1ms  v1 (198/s, 0.01% failed, p95 0.5ms), v2 (2.0/s, 100% failed, p95 1.5s)  b fails
     "#]]
     .assert_eq(&services(&output, &answer(vec![service("idle"), service("web")]), &traffic(), &Services::new(), &states()));

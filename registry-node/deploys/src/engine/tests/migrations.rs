@@ -49,6 +49,7 @@ fn nothing_rolls_back_by_itself_to_the_version_that_fails_more() {
     let mut world = broken_by_migration(slow_plan());
     let copies = &mut world.hosts.get_mut("b").unwrap().copies;
     copies.iter_mut().find(|copy| copy.version == "v2").unwrap().state = CopyState::Failed;
+    world.deregister("b-v2");
     world.pass(60 * SECOND);
     let deploy = world.latest();
     assert_eq!((deploy.outcome, deploy.stage().share), (None, 100), "{deploy:?}");
