@@ -285,7 +285,7 @@ fields:
   UpdateSettingsRequest.response_timeout_ms: { maximum: 86400000 }
   UpdateSettingsRequest.retry: { pattern: "^(all|none|(connect|stale|broke|sick)(,(connect|stale|broke|sick))*)$", examples: ["connect,stale"] }
   UpdateSettingsRequest.tcp_port: { anyOf: [{ const: 0 }, { minimum: 1024 }], maximum: 65535 }
-  UpdateSettingsRequest.tcp_tag: { maxLength: 256 }
+  UpdateSettingsRequest.tcp_tag: { maxLength: 256, pattern: *printable }
   UpdateSettingsRequest.min_drain_ms: { maximum: 3600000 }
   UpdateSettingsRequest.previous_traffic: { maxItems: 4 }
   ListBarriersRequest.limit: { maximum: 512 }
