@@ -140,7 +140,8 @@ def hosts_and_releases(operator: Operator) -> None:
 
     # These two remedies name the user's own `install` command.
     second.run("systemctl stop flux-run@web; rm -r /srv/web/v1; systemctl start --no-block flux-run@web")
-    assert "repeat `install` with --on all and --upload" in await_finding(first, "web: no ready copy on 10.0.0.2")["remedy"]
+    finding = await_finding(first, "web: no ready copy on 10.0.0.2: the working directory /srv/web/v1 does not exist")
+    assert "repeat `install` with --on all and --upload" in finding["remedy"], finding
     first.run(INSTALL)
     await_no_finding(first)
     second.run(INSTALL.replace("--on all --upload v1", "--deadline 20s"))

@@ -56,9 +56,10 @@ async fn two_hosts(test: &str) -> (Machine, Machine) {
         host.start_service();
         host.start_balancer();
     }
-    eventually("the balancer serves", TIMEOUT, async || get(second.address).await).await;
+    // A request that finds no instance counts as failed, so the first one waits for the copies.
     eventually("both copies run", TIMEOUT, async || first.ctl("services").await.out.contains("2/2")).await;
     await_state(&first, "up").await;
+    eventually("the balancer serves", TIMEOUT, async || get(second.address).await).await;
     (first, second)
 }
 
