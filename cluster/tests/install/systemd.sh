@@ -17,6 +17,7 @@ scripts=(
     from_compose.py
     remote_hosts.py
     closed_ports.py
+    balancer_settings.py
 )
 
 packages=$(realpath "${1:?usage: $0 PACKAGE_DIRECTORY [SCRIPT...]}")

@@ -4,6 +4,7 @@
 
 mod absences;
 mod backups;
+mod balancer_settings;
 mod calls;
 mod certificates;
 mod drains;

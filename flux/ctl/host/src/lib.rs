@@ -5,6 +5,7 @@
 //! | `command`, `portable` | The list of commands, on Linux and on other systems |
 //! | `membership` | `init`, `invite`, `join`, `hosts remove`, `recover` and `reset` |
 //! | `service` | `install`, `describe`, `uninstall` and `exec` |
+//! | `balancer_settings` | The `balancers` of `flux.yaml`, and how a host takes them over |
 //! | `upgrade`, `backup` | Upgrades, backups and restores |
 //! | `network`, `float` | A host's address and ports, and the floating address |
 //! | `firewall` | The nftables table that keeps the public from the ports of copies |
@@ -19,6 +20,7 @@
 
 #[cfg(target_os = "linux")]
 mod backup;
+mod balancer_settings;
 #[cfg_attr(not(target_os = "linux"), path = "portable.rs")]
 mod command;
 #[cfg(target_os = "linux")]
@@ -33,6 +35,7 @@ mod heartbeat;
 mod membership;
 #[cfg(target_os = "linux")]
 mod network;
+mod own_address;
 pub mod remote;
 #[cfg(target_os = "linux")]
 mod remote_server;

@@ -21,6 +21,7 @@ use super::config::record::Record;
 use super::remote::releases::Releases;
 use super::service::install::Install;
 use super::{Command, HostsCommand, Parser, service};
+use crate::balancer_settings;
 use crate::float::vrrp;
 use crate::remote::archive;
 use crate::remote::protocol::{Execution, LINE_BYTES_MAX, Place, REPLY_PREFIX, Request, Sent};
@@ -92,6 +93,14 @@ pub(super) async fn run(
                 let mut packed = archive::pack(&directory, &[]).map_err(failed)?;
                 reply(session, &packed.archive)?;
                 io::copy(&mut packed.file, session.out).and_then(|_| session.out.flush()).map_err(failed)?;
+            }
+            Request::ReviewBalancer(settings) => {
+                let review = Box::pin(balancer_settings::host::review(session, layout, &settings)).await?;
+                reply(session, &review)?;
+            }
+            Request::ApplyBalancer(settings) => {
+                let difference = Box::pin(balancer_settings::host::apply(session, layout, &settings)).await?;
+                reply(session, &difference)?;
             }
             Request::ProbeVrrp => {
                 let obstacle = Box::pin(vrrp::probe(session, layout, &Record::complete(layout)?)).await?;

@@ -6,15 +6,16 @@ use std::path::Path;
 use flux_commands::prometheus::METRICS_PORT;
 use flux_session::host::layout::{self, Layout};
 use flux_session::{CliError, Session};
-use serde_json::Value;
 
 use super::access::{self, Present};
 use super::archive::Archive;
+use crate::config::applied::{self, Applied};
 use crate::config::differences::parse;
-use crate::config::files::{REGISTRY_KEY, scalar};
+use crate::config::files::{PUBLIC_SOCKETS, REGISTRY_KEY, scalar};
 use crate::config::lines::with_line;
 use crate::config::migrate;
 use crate::config::record::{BALANCER, NODE, Record};
+use crate::config::sections::with_section;
 use crate::config::service_files::env_value;
 use crate::config::shared::{NODE_ACCESS_KEYS, Shared};
 use crate::system::changes::Changes;
@@ -24,7 +25,6 @@ use crate::system::unit_syntax::assignments;
 const BINDING_KEYS: [&str; 5] = ["address:", "admin:", "metrics:", "ListenStream=", "Wants="];
 
 const BALANCER_DROP_INS: &str = "etc/systemd/system/flux-balancer";
-const SOCKETS: &str = "etc/systemd/system/flux-balancer.socket.d/10-host.conf";
 
 pub(super) struct Move<'a> {
     pub archive: &'a Archive,
@@ -73,6 +73,12 @@ impl Move<'_> {
                 }
                 layout::BALANCER_CONFIG => Some(self.balancer(session, &saved)?),
                 layout::NODE_CONFIG => Some(self.node(session, &saved)?),
+                // The file has the backup's settings and those of the invitation.
+                applied::RECORD => {
+                    let mut applied: Applied = serde_json::from_str(&saved).unwrap_or_default();
+                    applied.entries.extend(Applied::read(layout)?.entries);
+                    Some(applied.text())
+                }
                 layout::CLIENT_ENV => Some(self.client(&saved)?),
                 _ if path.starts_with(layout::SERVICES) => Some(self.service(&saved)),
                 _ if path.starts_with(BALANCER_DROP_INS) => Some(self.listeners(&saved, str::to_owned)),
@@ -117,7 +123,7 @@ impl Move<'_> {
         if path.starts_with(layout::BALANCER_SECRETS) || path.starts_with(BALANCER_DROP_INS) {
             let has_same_ports =
                 old.listeners(true) == new.listeners(true) && old.internal() == new.internal();
-            self.keeps_balancer() && (path != SOCKETS || has_same_ports)
+            self.keeps_balancer() && (path != PUBLIC_SOCKETS || has_same_ports)
         } else {
             !path.starts_with(layout::NODE_SECRETS) || (old.has(NODE) && new.has(NODE))
         }
@@ -270,35 +276,6 @@ impl Move<'_> {
             text.replace(&format!("{root}{start}"), &self.layout.shown(start))
         })
     }
-}
-
-/// Returns the YAML `text` with another value for the top-level `key`.
-fn with_section(text: &str, key: &str, value: &Value) -> String {
-    let section = |key: &str, value: &Value| -> String {
-        let entries: Vec<String> = match value {
-            Value::Object(all) => {
-                all.iter().map(|(key, value)| format!("  {}: {value}\n", scalar(key))).collect()
-            }
-            Value::Array(all) => all.iter().map(|item| format!("  - {item}\n")).collect(),
-            _ => Vec::new(),
-        };
-        if entries.is_empty() { format!("{key}: {value}\n") } else { format!("{key}:\n{}", entries.concat()) }
-    };
-    let mut wanted = parse(text).as_object().cloned().unwrap_or_default();
-    wanted.insert(key.to_owned(), value.clone());
-    let mut is_inside = false;
-    let others = text.split_inclusive('\n').filter(|line| {
-        if line.starts_with(char::is_alphabetic) {
-            is_inside = line.split(':').next() == Some(key);
-        }
-        !is_inside || line.starts_with('#')
-    });
-    let edited = format!("{}\n{}", others.collect::<String>().trim_end(), section(key, value));
-    if parse(&edited).as_object() == Some(&wanted) {
-        return edited;
-    }
-    // Any other layout is written anew, without its comments.
-    wanted.iter().map(|(key, value)| section(key, value)).collect()
 }
 
 /// Replaces `from` where it is not a part of a longer address.

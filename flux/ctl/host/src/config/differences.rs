@@ -9,9 +9,10 @@ use flux_session::host::layout::{BALANCER_CONFIG, CLIENT_ENV, Layout};
 use flux_supervisor::is_own;
 use serde_json::Value;
 
+use super::applied::Applied;
 use super::files::{ROUTES_SECTION, listeners_section};
 use super::record::Record;
-use super::shared::to_json;
+use super::shared::{SHARED_KEYS, to_json};
 
 /// The keys of `balancer.yaml` whose values belong to one host.
 const OWN_KEYS: [&str; 9] = [
@@ -25,9 +26,6 @@ const OWN_KEYS: [&str; 9] = [
     "metrics",
     "floatingAddress",
 ];
-
-/// The keys that an invitation passes on.
-const SHARED_KEYS: [&str; 3] = ["trustedProxies", "acme", "policies"];
 
 /// Returns the keys of this host's `balancer.yaml` that will differ on a new balancer, or that need a program there.
 pub(crate) fn left_behind(layout: &Layout) -> Vec<String> {
@@ -55,6 +53,9 @@ pub(crate) fn left_behind(layout: &Layout) -> Vec<String> {
         !OWN_KEYS.contains(key) && !SHARED_KEYS.contains(key) && !is_default && own[*key] != written[*key]
     };
     let mut keys: Vec<String> = all.into_iter().filter(differs).map(str::to_owned).collect();
+    // The next `apply` brings these.
+    let applied = Applied::read(layout).unwrap_or_default();
+    keys.retain(|key| applied.entries.iter().all(|entry| entry.key != *key));
     if !own["acme"]["dnsHook"].is_null() {
         keys.push("the program of acme.dnsHook, which `join` needs".to_owned());
     }

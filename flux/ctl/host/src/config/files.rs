@@ -12,6 +12,7 @@ use flux_tls::KeyFiles;
 use flux_tls::issue::Renewal;
 use serde_json::Value;
 
+use super::applied::Applied;
 use super::record::{BALANCER, Cluster, GRPC_PORT, NODE, PEER_PORT, Pending, REST_PORT, Record, SERVICES};
 use super::service_files::env_value;
 use super::shared::{SEALING_KEY_FILE, replace_files};
@@ -23,6 +24,9 @@ pub(crate) const JOIN_KEY: &str = "join: ";
 
 /// The drop-in that starts the socket unit of each internal listener.
 pub(crate) const INTERNAL_SOCKETS: &str = "etc/systemd/system/flux-balancer.service.d/20-internal.conf";
+
+/// The drop-in with the addresses of `flux-balancer.socket`.
+pub(crate) const PUBLIC_SOCKETS: &str = "etc/systemd/system/flux-balancer.socket.d/10-host.conf";
 
 const DOCS: &str = "/usr/share/doc/flux/docs/reference";
 
@@ -146,6 +150,7 @@ impl Files<'_> {
         changes.write(layout::ADMIN_TOKEN, &line(&pending.admin_token), 0o600, user)?;
         if let Some(shared) = &cluster.shared {
             changes.write(layout::SEALING_KEY, &shared.sealing_key, 0o600, user)?;
+            Applied { entries: shared.applied.clone(), ..Applied::default() }.write(changes)?;
         }
         let acme = cluster.shared.as_ref().and_then(|shared| shared.acme.clone());
         let is_public = record.has(BALANCER);
@@ -232,9 +237,7 @@ impl Files<'_> {
         let Some(shared) = self.cluster.shared.as_ref().filter(|shared| !shared.policies.is_empty()) else {
             return Ok(());
         };
-        text.push_str(
-            "\n# Copied from the inviting host. Make later changes on every balancer.\npolicies:\n",
-        );
+        text.push_str("\n# Copied from the inviting host.\npolicies:\n");
         for (name, mut policy) in shared.policies.clone() {
             if let Some(keys) = policy.as_object_mut() {
                 let path = format!("{}/{}.htpasswd", layout::BALANCER_SECRETS, name.replace('/', "_"));

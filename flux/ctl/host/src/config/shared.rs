@@ -1,6 +1,6 @@
 //! The settings that all balancers share: the sealing key, `acme`, `policies` and `trustedProxies`, with their files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use flux_config::yaml::{self, Node};
@@ -12,6 +12,11 @@ use flux_session::host::layout::{
 use flux_session::host::secret;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
+
+use super::applied::{Applied, Entry};
+
+/// The keys of `balancer.yaml` that an invitation passes on.
+pub(crate) const SHARED_KEYS: [&str; 3] = ["trustedProxies", "acme", "policies"];
 
 /// The key of `acme` that names the sealing key.
 pub(crate) const SEALING_KEY_FILE: &str = "sealKeyFile";
@@ -32,6 +37,9 @@ pub(crate) struct Shared {
     pub(crate) policies: Map<String, Value>,
     /// Without it, a policy's lists would apply to a proxy's address, and could admit all of that proxy's clients.
     pub(crate) trusted_proxies: Option<Value>,
+    /// Which of these settings `apply` has set, and may therefore remove.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) applied: BTreeSet<Entry>,
     /// Only for comparing a restored host with the cluster. A new host takes nothing from it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) exposure: Option<Exposure>,
@@ -135,11 +143,14 @@ impl Shared {
                 Some(text)
             }
         };
+        let mut applied = Applied::read(layout)?.entries;
+        applied.retain(|entry| SHARED_KEYS.contains(&entry.key.as_str()));
         Ok(sealing_key.map(|sealing_key| Shared {
             sealing_key,
             acme,
             policies,
             trusted_proxies,
+            applied,
             exposure,
             rebuilt_from_ms: None,
         }))

@@ -17,7 +17,8 @@ use proto::registry::v1 as wire;
 use serde_json::json;
 
 use super::{recover, remove};
-use crate::config::files::INTERNAL_SOCKETS;
+use crate::config::applied;
+use crate::config::files::{INTERNAL_SOCKETS, PUBLIC_SOCKETS};
 use crate::config::record::{NODE, Record};
 use crate::firewall;
 use crate::network::{address, refresh};
@@ -44,7 +45,9 @@ const DELETED: &[&str] = &[
     layout::CA,
     INTERNAL_SOCKETS,
     "etc/systemd/system/flux-balancer.service.d/10-host.conf",
-    "etc/systemd/system/flux-balancer.socket.d/10-host.conf",
+    PUBLIC_SOCKETS,
+    applied::RECORD,
+    applied::FILES,
     layout::BACKUP_RECIPIENTS,
     layout::RESTORE_PROGRESS,
     address::MARKER,

@@ -10,6 +10,9 @@ use flux_session::files::dotenv::Variable;
 use proto::registry::v1 as wire;
 use serde::{Deserialize, Serialize};
 
+use crate::balancer_settings::Settings;
+use crate::own_address::OwnAddress;
+
 /// Starts each reply. A login script may print other lines.
 pub(crate) const REPLY_PREFIX: &str = "flux-reply ";
 
@@ -38,6 +41,12 @@ pub(crate) enum Request {
     },
     /// Asks for a release. The reply is an [`Archive`], and its bytes follow.
     Fetch { place: Place, version: String },
+    /// Checks the settings of the host's balancer, and changes nothing. The reply is a [`Review`](crate::balancer_settings::Review).
+    ReviewBalancer(Settings),
+    /// Makes the host's balancer use these settings, or fails and leaves it as it was. The reply is the
+    /// [`Difference`](crate::balancer_settings::Difference). Send it also if a review shows none, because the host records which keys
+    /// it may remove later, and finishes an interrupted change.
+    ApplyBalancer(Settings),
     /// Tests whether VRRP passes on the visitors' network. The reply is null, or the reason why it does not.
     ProbeVrrp,
     /// Stops keepalived until the next `hosts float`.
@@ -86,13 +95,6 @@ pub(crate) struct Survey {
     pub authorities: Vec<String>,
     /// The hosts of its cluster, if it has a node and the registry responds.
     pub hosts: Option<Vec<wire::Host>>,
-}
-
-#[derive(Clone, Copy, Serialize, Deserialize)]
-pub(crate) struct OwnAddress {
-    pub address: IpAddr,
-    pub prefix_length: u8,
-    pub is_private: bool,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -15,7 +15,7 @@ use nix::sys::statvfs::statvfs;
 use tokio::net::TcpSocket;
 
 use crate::config::record::{BALANCER, GRPC_PORT, NODE, PEER_PORT, REST_PORT, Record};
-use crate::remote::protocol::OwnAddress;
+use crate::own_address::OwnAddress;
 use crate::system::units;
 
 /// The start of 2025. A clock before it has not been set.

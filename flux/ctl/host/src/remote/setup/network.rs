@@ -5,7 +5,8 @@ use std::net::IpAddr;
 use flux_session::CliError;
 use ipnet::IpNet;
 
-use crate::remote::protocol::{OwnAddress, Survey};
+use crate::own_address::OwnAddress;
+use crate::remote::protocol::Survey;
 
 pub(super) fn parse(text: &str) -> Result<IpNet, &'static str> {
     text.trim()
