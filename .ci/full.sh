@@ -176,6 +176,7 @@ RELEASED_PACKAGES=$cache/flux-package-$release step "the firewall through an upg
 step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$logs/package"
 step "a floating address on two networks" cluster/tests/install/systemd.sh "$logs/package" two_networks.py
 step "set-up from one computer" cluster/tests/install/systemd.sh "$logs/package" one_computer.py
+step "Miniflux from one site file" cluster/tests/install/systemd.sh "$logs/package" site_file.py
 step "heartbeats and Alertmanager" cluster/tests/acceptance/run.sh "$logs/package" alarms
 step "backup and rebuild with 100,000 instances" cluster/tests/acceptance/run.sh "$logs/package" backups.large_catalog
 step "the training for profile-guided builds" "$bin/cluster" bench train

@@ -151,4 +151,5 @@ if selected acceptance; then
     step "Django, Celery and Express on three hosts" cluster/tests/acceptance/run.sh "$packages"
     step "a floating address on two networks" cluster/tests/install/systemd.sh "$packages" two_networks.py
     step "set-up from one computer" cluster/tests/install/systemd.sh "$packages" one_computer.py
+    step "Miniflux from one site file" cluster/tests/install/systemd.sh "$packages" site_file.py
 fi

@@ -21,7 +21,7 @@ suites_of_path() {
         # The linters, the quick tests and the release suite cover these.
         balancer/fuzz/* | registry-node/fuzz/* | proto/tests/* | .github/* | .ci/release | cluster/tests/starved/*) ;;
         cluster/tests/acceptance/upgrade.py | cluster/tests/acceptance/released-package.sh | cluster/tests/external/dashboard/*) ;;
-        cluster/tests/install/two_networks.py | cluster/tests/install/one_computer.py) echo acceptance ;;
+        cluster/tests/install/two_networks.py | cluster/tests/install/one_computer.py | cluster/tests/install/site_file.py) echo acceptance ;;
         cluster/tests/install/*) echo systemd docker install ;;
         cluster/tests/acceptance/*) echo acceptance ;;
         cluster/tests/frameworks/*) echo frameworks ;;

@@ -7,13 +7,14 @@ The hosts have a private network on eth0 and a public one on eth1. The computer 
 
 import json
 import re
+import shlex
 import shutil
 import subprocess
 import sys
 import time
 from pathlib import Path
 
-from floating_site import await_no_finding, holders, write_release
+from floating_site import INSTALL, await_no_finding, holders, write_release
 from guide import GUIDE, Host, create_ssh_key, download
 from hosts import AUTHORITY, PEBBLE, SITE, Internet, failure
 from machines import Site, eventually, run
@@ -29,6 +30,12 @@ def guide(heading: str) -> str:
     [block] = re.findall(rf"(?s)\n## {heading}\n.*?```sh\n(.*?)```", GUIDE.read_text())
     authority = f"--acme-directory https://{AUTHORITY}:14000/dir --acme-ca-file /root/ca.pem --acme-email"
     return block.replace("root@", "ops@").replace("--acme-email", authority).removeprefix("# On your computer\n").strip()
+
+
+def site_file() -> str:
+    """Returns the command that writes the guide's flux.yaml."""
+    [text] = re.findall(r"(?s)```yaml\n(.*?)```", GUIDE.read_text())
+    return f"printf %s {shlex.quote(text)} >flux.yaml"
 
 
 def init(names: str, flags: str = "") -> str:
@@ -133,7 +140,7 @@ def mistakes_change_nothing(world: World) -> None:
 
 def three_commands(world: World) -> None:
     write_release(world.computer, "v1")
-    world.computer.run("mv v1 build")
+    world.computer.run(f"cp -r v1 build; {site_file()}")
     since = time.monotonic()
     print(world.run(guide("Create the cluster")))
     print(world.run(guide("Run a service")))
@@ -173,7 +180,7 @@ def any_host_can_be_lost(world: World) -> None:
 
 def described_command_changes_nothing(world: World) -> None:
     (world.computer.root / "root/odd").write_text("""it's "$HOME" `id` \\ * ; é""")
-    install = guide("Run a service").splitlines()[-1].replace(" -- ", " --env PIN=tiger --standby 5m --writable /srv/data/ --memory 200M -- ")
+    install = INSTALL.replace(" -- ", " --env PIN=tiger --standby 5m --writable /srv/data/ --memory 200M -- ")
     world.run(f'{install} "$(cat odd)" "two words"')
     copies = [host.run("pgrep -x server") for host in world.hosts.values()]
     described = world.computer.run("registryctl describe web --on all")
@@ -195,7 +202,7 @@ def killed_command_completes(world: World) -> None:
         world.kill_at(init("d"), line)
     assert "the context default-2" in world.run(init("d"))
     assert world.names() == ["host-4"] and len(world.names("--context default")) == 3
-    installed = world.run(guide("Run a service").splitlines()[-1])
+    installed = world.run(INSTALL)
     assert "using the context default-2" in installed and f"{fourth.name} | web" in installed
     assert fourth.run(f"curl -s -H 'Host: {SITE}' localhost") == "v1"
     world.refuses(init("ad"), "ops@a and ops@d belong to different clusters")
@@ -227,7 +234,7 @@ def hosts_are_added_and_replaced(world: World) -> None:
     world.refuses(command, "registryctl hosts remove host-1")
     world.refuses(init("a"), "registryctl hosts remove host-1")
     world.run("registryctl hosts remove host-1")
-    print(world.run(f"{command} || [ $? = 1 ]; {guide('Run a service')}".replace(" -- ", " --env PIN=tiger -- ")))
+    print(world.run(f"{command} || [ $? = 1 ]; {guide('Run a service')}"))
     assert world.names() == ["host-2", "host-3", "host-5", "host-6"]
     assert world.run("registryctl kv get answer") == "42"
     assert new.run("systemctl is-active flux-registry") == "active"

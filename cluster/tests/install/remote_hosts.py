@@ -59,6 +59,22 @@ def upload_releases(operator: Host, hosts: list[Host]) -> None:
     check("v1", "v2")
 
 
+def each_version_keeps_its_settings(operator: Host, hosts: list[Host]) -> None:
+    """`apply` takes over the service that `install` has set up. Each release fails with the other's command."""
+    operator.run("registryctl describe >flux.yaml")
+    assert operator.run("registryctl apply") == "nothing to change"
+    operator.run("""
+        cp -r v2 v3; mv v3/server v3/next; sed -i 's/"v2"/"v3"/' v3/next
+        sed -i 's|command: .*|command: [./next, new]\\n    upload: v3|' flux.yaml
+        registryctl apply --version v3 --hold 0s
+    """)
+    await_version(operator, hosts[0].address, "v3 new")
+    operator.run("registryctl rollback web")
+    hosts[0].run("systemctl restart flux-run@web")
+    for host in hosts:
+        assert host.run("readlink /proc/$(pgrep -x server)/cwd") == "/srv/web/v2"
+
+
 def move_address(operator: Host, hosts: list[Host]) -> None:
     def await_holder(host: Host, running: list[Host]) -> None:
         eventually(f"only {host.name} holds the address", lambda: holders(running) == [host])
@@ -88,6 +104,7 @@ def main(base: str, work: str, packages: str) -> None:
         hosts = [new_host(site, number, packages) for number in (2, 3)]
         operator.run("registryctl init --on 10.0.0.1,10.0.0.2,10.0.0.3 --roles balancer,services")
         upload_releases(operator, hosts)
+        each_version_keeps_its_settings(operator, hosts)
         move_address(operator, hosts)
     print("remote_hosts: passed")
 

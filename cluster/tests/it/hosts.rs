@@ -22,6 +22,7 @@ mod restores;
 mod revocation;
 mod services;
 mod serving;
+mod site_file;
 mod upkeep;
 mod variables;
 mod visitors;

@@ -15,7 +15,7 @@ const COMMAND_GROUPS: [(&str, &[(&str, &str)]); 6] = [
         "Common commands",
         &[
             ("init", "Create a cluster on this host or on several, or add hosts"),
-            ("install", "Run a program or an image as a service of one host or of all"),
+            ("apply", "Make the hosts match flux.yaml, and deploy a new version"),
             ("deploy", "Deploy a new version step by step, and roll it back if it fails"),
             ("rollback", "Undo the running deploy, or return to the previous version"),
             ("restart", "Replace the copies of a service, unless the new ones fail"),
@@ -27,12 +27,13 @@ const COMMAND_GROUPS: [(&str, &[(&str, &str)]); 6] = [
     (
         "Services and routes",
         &[
+            ("install", "Run a program or an image as a service of one host or of all"),
             ("deploys", "List the running and recent deploys"),
             ("promote", "Send all requests to the new version of a deploy now"),
             ("service", "Change the routes and settings of a service, or pause it"),
             ("routes", "List the routes"),
             ("certs", "List or renew the automatic HTTPS certificates"),
-            ("describe", "Print the `install` command of a service"),
+            ("describe", "Print the flux.yaml of the cluster, or one service's `install`"),
             ("exec", "Run a command with a service's user, directory and variables"),
             ("uninstall", "Stop a service and remove it from this host"),
             ("run", "Run a program as a service in the foreground, without systemd"),

@@ -15,7 +15,7 @@ use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use flux_client::internal;
 use flux_commands::names;
-use flux_host::remote;
+use flux_host::{remote, site};
 use flux_session::contexts::{self, Choice, Target};
 use flux_session::flags::global::{Format, GlobalFlags};
 use flux_session::output::Output;
@@ -64,6 +64,9 @@ enum Command {
     Supervisor(flux_supervisor::Command),
     #[command(flatten)]
     Host(flux_host::Command),
+    /// Make the hosts match flux.yaml: the balancers' settings, the services, their routes and their versions.
+    #[command(after_help = site::apply::HELP)]
+    Apply(Box<site::apply::Apply>),
     /// The form that a command with `--on` is given.
     #[command(hide = true, name = remote::command_line::COMMAND)]
     OnHosts(remote::OnHosts),
@@ -86,7 +89,10 @@ impl Command {
     fn changes_cluster(&self) -> bool {
         match self {
             Command::Registry(command) => command.changes_cluster(),
-            Command::Host(command) => !matches!(command, flux_host::Command::Hosts { command: None }),
+            Command::Host(command) => {
+                !matches!(command, flux_host::Command::Hosts { command: None }) && !command.describes_site()
+            }
+            Command::Apply(flags) => flags.changes_cluster(),
             Command::OnHosts(flags) => flags.changes_hosts(),
             Command::Context(_) => false,
             #[cfg(target_os = "linux")]
@@ -98,6 +104,7 @@ impl Command {
     fn handles_stop(&self) -> bool {
         match self {
             Command::Registry(command) => command.handles_stop(),
+            Command::Apply(flags) => flags.handles_stop(),
             #[cfg(target_os = "linux")]
             Command::Host(command) => command.handles_stop(),
             _ => self.is_supervisor(),
@@ -229,6 +236,12 @@ fn parse_for_host(words: &[String]) -> Result<Option<flux_host::Command>, clap::
 impl Args {
     /// Returns the cluster, and moves its endpoints to `self`. `warnings` receives the settings that have no effect.
     fn resolve(&mut self, local_nodes: LocalNodes, warnings: &mut Vec<String>) -> Result<Target, CliError> {
+        if let Command::Apply(flags) = &mut self.command {
+            flags.read_files(parse_for_host)?;
+            if let Some(file) = &flags.file {
+                contexts::take_from_file(&mut self.global.place, file.context.as_deref(), &mut self.given)?;
+            }
+        }
         let mut choice = Choice {
             endpoints: &self.global.endpoints,
             credentials: &self.global.credentials,
@@ -243,6 +256,7 @@ impl Args {
             Command::Host(command) if command.uses_own_credentials() => choice.as_host()?,
             #[cfg(target_os = "linux")]
             Command::Supervisor(flux_supervisor::Command::Reload(_)) => choice.without_cluster(&[]),
+            Command::Apply(flags) if flags.file.is_none() => choice.without_cluster(&[]),
             Command::Context(command) => command.resolve(&mut choice)?,
             Command::OnHosts(flags) if flags.is_init() => {
                 flags.context = choice.context_name(None)?;
@@ -312,10 +326,12 @@ async fn dispatch(
         console,
         stop,
     };
-    if let Some(name) = context.filter(|_| args.command.changes_cluster() && contexts::all().len() > 1) {
+    if let Some(name) =
+        context.as_ref().filter(|_| args.command.changes_cluster() && contexts::all().len() > 1)
+    {
         session.log(&format!("using the context {name}"));
     }
-    let mut result = Box::pin(complete(&mut session, args)).await;
+    let mut result = Box::pin(complete(&mut session, args, context.as_deref())).await;
     if let Some(tunnel) = &session.ssh {
         let failures = if result.is_err() { tunnel.failures() } else { Vec::new() };
         failures.iter().for_each(|failure| session.log(&format!("warning: {failure}")));
@@ -330,9 +346,9 @@ async fn dispatch(
 }
 
 /// Runs the command until it ends or is interrupted, and improves its error.
-async fn complete(session: &mut Session<'_>, args: &Args) -> Result<(), CliError> {
+async fn complete(session: &mut Session<'_>, args: &Args, context: Option<&str>) -> Result<(), CliError> {
     let stop = session.stop.clone();
-    let running = Box::pin(run_command(session, args));
+    let running = Box::pin(run_command(session, args, context));
     let result = if args.command.handles_stop() {
         running.await
     } else {
@@ -347,7 +363,7 @@ async fn complete(session: &mut Session<'_>, args: &Args) -> Result<(), CliError
     Err(explained.flatten().unwrap_or(error))
 }
 
-async fn run_command(session: &mut Session<'_>, args: &Args) -> Result<(), CliError> {
+async fn run_command(session: &mut Session<'_>, args: &Args, context: Option<&str>) -> Result<(), CliError> {
     match &args.command {
         #[cfg(target_os = "linux")]
         Command::Registry(flux_commands::Command::Doctor(what)) => {
@@ -364,6 +380,8 @@ async fn run_command(session: &mut Session<'_>, args: &Args) -> Result<(), CliEr
         }
         #[cfg(target_os = "linux")]
         Command::Supervisor(command) => Box::pin(flux_supervisor::run(session, command)).await,
+        Command::Apply(flags) => site::apply::run(session, flags).await,
+        Command::Host(command) if command.describes_site() => site::describe::run(session, context).await,
         Command::Host(command) => Box::pin(flux_host::run(session, command, parse_for_host)).await,
         Command::OnHosts(flags) => Box::pin(remote::run(session, flags)).await,
         Command::Context(command) => Box::pin(contexts::run(session, command)).await,

@@ -75,9 +75,17 @@ fn yaml_examples_pass_their_checks() {
 /// file, and the default is the balancer's.
 fn role_of(example: &str) -> Option<&'static str> {
     let comment = example.lines().next().filter(|line| line.starts_with('#')).unwrap_or_default();
-    if ["prometheus.yml", "alerts.yml", "alertmanager.yml", "compose.yaml", "patroni.yml"]
-        .iter()
-        .any(|file| comment.contains(file))
+    if [
+        "prometheus.yml",
+        "alerts.yml",
+        "alertmanager.yml",
+        "compose.yaml",
+        "patroni.yml",
+        "flux.yaml",
+        "staging.yaml",
+    ]
+    .iter()
+    .any(|file| comment.contains(file))
     {
         return None;
     }

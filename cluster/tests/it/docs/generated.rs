@@ -5,6 +5,7 @@ mod doc_comments;
 mod flags;
 mod metrics;
 mod registryctl;
+mod site_schema;
 
 /// Returns `text` as a code span, or nothing if it is empty.
 fn code(text: &str) -> String {

@@ -11,16 +11,16 @@ use tokio::net::{TcpListener, TcpStream};
 use super::machine::{Machine, Outcome, files};
 use crate::support::{EXE, TIMEOUT, eventually, run};
 
-const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/deploys/server.py");
+pub(super) const SERVER: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/it/deploys/server.py");
 
 /// Two hosts, of which the second has no balancer, and a machine that is not a host.
-struct Site {
-    hosts: [Machine; 2],
+pub(super) struct Site {
+    pub hosts: [Machine; 2],
     laptop: Machine,
 }
 
 impl Site {
-    async fn new(test: &str) -> Site {
+    pub async fn new(test: &str) -> Site {
         let (mut first, _) = Machine::first(test, "").await;
         first.start_balancer();
         let (second, laptop) = (Machine::new(test, "second"), Machine::new(test, "laptop"));
@@ -51,11 +51,11 @@ exec {EXE} registryctl --root "$root" "$@"
         site
     }
 
-    fn file(&self, name: &str) -> PathBuf {
+    pub fn file(&self, name: &str) -> PathBuf {
         self.laptop.home.join(name)
     }
 
-    async fn ctl(&self, line: &str, words: &[&str]) -> Outcome {
+    pub async fn ctl(&self, line: &str, words: &[&str]) -> Outcome {
         self.run(self.laptop.user_command(line).args(words)).await
     }
 

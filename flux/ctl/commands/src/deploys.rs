@@ -23,8 +23,9 @@ pub(crate) use self::rollback::roll_back;
 use crate::balancers::outwait_silence;
 use crate::names::{require_known, warn_if_unknown};
 
-/// The exit codes of a deploy that was rolled back, and of one that waits for a promotion.
-const ROLLED_BACK: u8 = 7;
+/// The exit code of a deploy that was rolled back.
+pub const ROLLED_BACK: u8 = 7;
+/// The exit code of a deploy that waits for a promotion.
 const AWAITS_PROMOTION: u8 = 8;
 
 pub(crate) async fn start(session: &mut Session<'_>, what: &Start) -> Result<(), CliError> {

@@ -31,6 +31,8 @@ mod tokens;
 mod traffic;
 mod write;
 
+pub use self::deploys::ROLLED_BACK;
+
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
 use flux_client::Status;

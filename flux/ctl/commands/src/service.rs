@@ -1,5 +1,7 @@
 //! The `service` commands, which show and change the settings of a service.
 
+pub mod declared;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -94,6 +96,9 @@ pub struct Set {
     deadline: Duration,
     #[command(flatten)]
     reason: Reason,
+    /// Whether it is a step of `apply`, which prints no table, and may precede the service's first instance.
+    #[arg(skip)]
+    is_step: bool,
 }
 
 fn min_drain(text: &str) -> Result<Duration, String> {
@@ -175,7 +180,7 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         Some(new) if has_settings => drop(new.check(&client).await?),
         _ => {}
     }
-    if !has_settings {
+    if !has_settings && !what.is_step {
         names::warn_if_unknown(session, service).await;
     }
     let has_calls = !change.calls.is_empty();
@@ -199,12 +204,12 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         }
         stored = Some(routes::stored(session, service).await?);
     }
-    if has_settings {
+    if has_settings && !what.is_step {
         warn_about_instances(session, what, &settings.services.get(service).cloned().unwrap_or_default())
             .await;
     }
     let is_internal = settings.services.get(service).is_some_and(|of| of.internal);
-    if has_calls && !is_internal {
+    if has_calls && !is_internal && what.internal != Some(false) {
         session.log(&format!(
             "warning: {service} is not internal, and these settings apply only to internal calls"
         ));
@@ -217,14 +222,16 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
         report = Some(barriers::follow(session, service, barrier).await?);
     }
     let reports = served.iter().map(|(_, outcome)| &outcome.report).chain(&report);
-    print(
-        session,
-        service,
-        &settings,
-        stored.as_deref(),
-        None,
-        reports.min_by_key(|report| report.is_confirmed()),
-    )?;
+    if !what.is_step {
+        print(
+            session,
+            service,
+            &settings,
+            stored.as_deref(),
+            None,
+            reports.min_by_key(|report| report.is_confirmed()),
+        )?;
+    }
     if let Some(report) = &report {
         let failure = format!("the settings of {service} are stored, but not applied everywhere");
         barriers::require_confirmed(session, &failure, *deadline, report)?;
@@ -266,7 +273,17 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
             hint,
         )
         .await?;
-        Box::pin(certs::await_hosts(session, &new.hosts, began, *deadline)).await?;
+        let issued = Box::pin(certs::await_hosts(session, &new.hosts, began, *deadline)).await;
+        match issued {
+            // The site's DNS name may not point here yet, and the balancers keep trying.
+            Err(error) if what.is_step => {
+                session.log(&format!(
+                    "warning: {}; `registryctl certs` shows the attempts",
+                    error.explain(&[]).1
+                ));
+            }
+            issued => issued?,
+        }
     }
     Ok(())
 }

@@ -20,7 +20,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::net::SocketAddr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
@@ -102,11 +102,19 @@ pub(crate) enum Change {
 impl Settings {
     /// Checks `keys`, and reads the files that they name. A relative name starts at `base_directory`. A name below `/etc/flux`
     /// is that of a file on the hosts, and is not read.
-    #[cfg_attr(not(test), expect(dead_code, reason = "only `apply` reads settings"))]
     pub(crate) fn read(keys: Map<String, Value>, base_directory: &Path) -> Result<Settings, Invalid> {
         check_keys(&keys)?;
         let files = named_files::read_all(&keys, base_directory)?;
         Ok(Settings { keys, files })
+    }
+
+    /// Returns the paths of the files that [`Settings::read`] reads.
+    pub(crate) fn named_files(keys: &Map<String, Value>, base_directory: &Path) -> Vec<PathBuf> {
+        let mut paths = Vec::new();
+        named_files::for_each(&mut keys.clone(), |_, kind, name| {
+            paths.extend(matches!(kind, named_files::Kind::File).then(|| base_directory.join(name)));
+        });
+        paths
     }
 }
 

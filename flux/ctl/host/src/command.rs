@@ -41,7 +41,7 @@ pub enum Command {
     /// Run a program as a systemd service of this host, and wait until it is ready.
     #[command(after_help = service::install::HELP)]
     Install(Box<service::install::Install>),
-    /// Print the `install` command of a service, with the names of its variables.
+    /// Print the flux.yaml of the cluster without the variables, or the `install` command of one service.
     #[command(after_help = service::describe::HELP)]
     Describe(service::describe::Describe),
     /// Drain and stop a service of this host, revoke its token and remove its unit. Its variables and data stay.
@@ -102,6 +102,11 @@ pub enum HostsCommand {
 }
 
 impl Command {
+    /// Returns whether the command is `describe` without a service.
+    pub fn describes_site(&self) -> bool {
+        matches!(self, Command::Describe(flags) if flags.service.is_none())
+    }
+
     /// Returns whether the command handles cancellation itself.
     pub fn handles_stop(&self) -> bool {
         matches!(self, Command::Exec(_) | Command::Install(_) | Command::OverSsh(_) | Command::Upgrade(_))
@@ -112,6 +117,7 @@ impl Command {
         !matches!(
             self,
             Command::Invite(_)
+                | Command::Describe(service::describe::Describe { service: None, .. })
                 | Command::Uninstall(service::uninstall::Uninstall { host: Some(_), .. })
                 | Command::Hosts {
                     command: None

@@ -5,6 +5,7 @@
 //! | `command`, `portable` | The list of commands, on Linux and on other systems |
 //! | `membership` | `init`, `invite`, `join`, `hosts remove`, `recover` and `reset` |
 //! | `service` | `install`, `describe`, `uninstall` and `exec` |
+//! | `site` | `apply`, and `describe` for the whole cluster |
 //! | `balancer_settings` | The `balancers` of `flux.yaml`, and how a host takes them over |
 //! | `upgrade`, `backup` | Upgrades, backups and restores |
 //! | `network`, `float` | A host's address and ports, and the floating address |
@@ -43,10 +44,11 @@ mod remote_server;
 mod servers;
 #[cfg(target_os = "linux")]
 mod service;
-#[cfg(target_os = "linux")]
+pub mod site;
 mod system;
 #[cfg(target_os = "linux")]
 mod upgrade;
+mod yaml_json;
 
 #[cfg(target_os = "linux")]
 pub use self::command::examine;

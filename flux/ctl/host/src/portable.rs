@@ -17,7 +17,7 @@ pub enum Command {
     },
     /// Create a cluster of the machines in --on, or add them to it.
     Init(Afar),
-    /// Print the `install` command of a service on the hosts in --on.
+    /// Print the flux.yaml of the cluster, or the `install` command of a service on the hosts in --on.
     Describe(Afar),
     /// Run a command with a service's user, directory, version and variables on the hosts in --on.
     Exec(Afar),
@@ -48,7 +48,14 @@ pub struct Afar {
     _on: On,
     /// The arguments that the command's --help lists on a host.
     #[arg(value_name = "ARGUMENTS", trailing_var_arg = true, allow_hyphen_values = true)]
-    _words: Vec<String>,
+    words: Vec<String>,
+}
+
+impl Command {
+    /// Returns whether the command is `describe` without a service.
+    pub fn describes_site(&self) -> bool {
+        matches!(self, Command::Describe(flags) if flags.words.is_empty())
+    }
 }
 
 /// Parses the words that follow `registryctl`, for `over-ssh`. Returns `None` for a command that is not a [`Command`].

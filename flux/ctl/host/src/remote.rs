@@ -9,6 +9,7 @@
 //! | `upgrade` | The order of the hosts in `upgrade --on` |
 //! | `description`, `exec` | The output of `describe`, and `exec --on` |
 //! | `floating` | Moving VRRP to the visitors' network |
+//! | `installed` | What a host reports of its services |
 //! | `originals` | Which files of variables this machine has sent |
 //! | `releases` | The uploaded releases on a host |
 //!
@@ -19,15 +20,16 @@ pub mod command_line;
 pub(crate) mod description;
 mod exec;
 pub(crate) mod floating;
-mod originals;
+pub(crate) mod installed;
+pub(crate) mod originals;
 mod package;
 pub(crate) mod protocol;
 #[cfg(target_os = "linux")]
 pub(crate) mod releases;
 pub(crate) mod setup;
-mod ssh;
+pub(crate) mod ssh;
 pub(crate) mod upgrade;
-mod upload;
+pub(crate) mod upload;
 
 use std::io::{self, BufRead, Read};
 use std::path::PathBuf;
@@ -84,7 +86,7 @@ pub struct OnHosts {
 
 /// The commands that take `--on`.
 #[derive(Clone, Copy)]
-enum Kind<'a> {
+pub(crate) enum Kind<'a> {
     Install(&'a str),
     Describe(&'a str),
     Exec(&'a str),
@@ -121,7 +123,7 @@ impl<'a> Kind<'a> {
     }
 
     /// Returns whether `--on all` includes the host.
-    fn applies_to(self, host: &wire::Host) -> bool {
+    pub(crate) fn applies_to(self, host: &wire::Host) -> bool {
         let admits = |pattern: &String, service: &str| {
             pattern.strip_suffix('*').map_or(pattern == service, |prefix| service.starts_with(prefix))
         };
@@ -188,12 +190,7 @@ pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFutu
                 inspections
                     .push(connection.ask(session, &Request::Inspect { words: flags.words.clone() }).await?);
             }
-            let offered = inspections
-                .iter()
-                .filter_map(|it| it.digest_key.as_ref())
-                .rev()
-                .max_by_key(|it| it.is_derived);
-            sent.digest_key = Some(offered.map_or_else(new_key, |it| Ok(it.key.clone()))?);
+            sent.digest_key = Some(common_digest_key(inspections.iter())?);
             if let Some(directory) = &flags.upload {
                 Box::pin(upload::for_install(session, flags, directory, &mut connections, &inspections))
                     .await?;
@@ -280,7 +277,7 @@ fn addresses_for_destinations(session: &Session<'_>, names: &[String]) -> Vec<St
 }
 
 /// Returns the hosts that `--on` names, each once and in its order.
-fn choose(
+pub(crate) fn choose(
     all: &[wire::Host],
     names: &[String],
     applies_to: impl Fn(&wire::Host) -> bool,
@@ -311,7 +308,14 @@ pub(crate) async fn read_url() -> Result<String, CliError> {
     line.map_err(|error| CliError::Other(format!("cannot read the URL from standard input: {error}")))
 }
 
-fn new_key() -> Result<String, CliError> {
+/// Returns the key with which all hosts of a service compute their digests.
+pub(crate) fn common_digest_key<'a>(
+    inspections: impl DoubleEndedIterator<Item = &'a Inspection>,
+) -> Result<String, CliError> {
+    let offered = inspections.filter_map(|inspection| inspection.digest_key.as_ref());
+    if let Some(offered) = offered.rev().max_by_key(|key| key.is_derived) {
+        return Ok(offered.key.clone());
+    }
     let mut bytes = [0; 32];
     let failed = |_| CliError::Other("the system's random number generator failed".to_owned());
     SystemRandom::new().fill(&mut bytes).map(|()| hex::encode(bytes)).map_err(failed)
@@ -349,8 +353,15 @@ pub fn prepare<'a>(
             Command::Deploy(what) => {
                 what.options()?;
                 if let Some(directory) = &what.upload {
-                    Box::pin(upload::for_deploy(session, &what.service, &what.version, directory, &what.on))
-                        .await?;
+                    Box::pin(upload::for_deploy(
+                        session,
+                        &what.service,
+                        &what.version,
+                        directory,
+                        &what.on,
+                        &[],
+                    ))
+                    .await?;
                 }
             }
             Command::Restart(what) => {

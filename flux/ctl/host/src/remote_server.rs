@@ -24,7 +24,7 @@ use super::{Command, HostsCommand, Parser, service};
 use crate::balancer_settings;
 use crate::float::vrrp;
 use crate::remote::archive;
-use crate::remote::protocol::{Execution, LINE_BYTES_MAX, Place, REPLY_PREFIX, Request, Sent};
+use crate::remote::protocol::{Execution, Holding, LINE_BYTES_MAX, Place, REPLY_PREFIX, Request, Sent};
 
 #[derive(Debug, Args)]
 pub struct OverSsh {
@@ -69,9 +69,10 @@ pub(super) async fn run(
             Request::Store { place, version, archive, left_out }
                 if !flags.uploads_only || matches!(place, Place::Service(_)) =>
             {
-                let upload =
-                    Box::pin(releases(layout, &place, parser)?.begin(session, &version, &archive, left_out))
-                        .await?;
+                let upload = Box::pin(
+                    releases(layout, &place, &version, parser)?.begin(session, &version, &archive, left_out),
+                )
+                .await?;
                 reply(session, &upload.is_some())?;
                 if let Some(upload) = upload {
                     let directory = Box::pin(upload.finish(session, io::stdin())).await?;
@@ -87,8 +88,24 @@ pub(super) async fn run(
                         .await?;
                 reply(session, &inspection)?;
             }
+            Request::ListServices => {
+                let services = Box::pin(service::versions::list(session, layout)).await?;
+                reply(session, &services)?;
+            }
+            Request::Preview { words, sent, releases } => {
+                let mut install = parse_install(&words, parser)?;
+                install.sent = Some(sent);
+                let mut preview = Box::pin(service::install::preview(session, layout, &install)).await?;
+                for (place, version) in &releases {
+                    preview.releases.push(holding(layout, place, version, parser)?);
+                }
+                reply(session, &preview)?;
+            }
+            Request::FindRelease { place, version } => {
+                reply(session, &holding(layout, &place, &version, parser)?)?
+            }
             Request::Fetch { place, version } => {
-                let directory = releases(layout, &place, parser)?.directory(&version)?;
+                let directory = releases(layout, &place, &version, parser)?.directory(&version)?;
                 let failed = |error| CliError::Other(format!("cannot send {}: {error}", directory.display()));
                 let mut packed = archive::pack(&directory, &[]).map_err(failed)?;
                 reply(session, &packed.archive)?;
@@ -168,12 +185,33 @@ fn greet(record: &Record, name: &str, address: &str) -> Result<(), CliError> {
     })
 }
 
-fn releases<'a>(layout: &'a Layout, place: &Place, parser: Parser) -> Result<Releases<'a>, CliError> {
-    let found = match place {
-        Place::Service(name) => Releases::of_service(layout, name)?,
-        Place::Install(words) => parse_install(words, parser)?.releases(layout),
-    };
-    found.ok_or_else(|| CliError::Refused {
+fn find_releases<'a>(
+    layout: &'a Layout,
+    place: &Place,
+    version: &str,
+    parser: Parser,
+) -> Result<Option<Releases<'a>>, CliError> {
+    match place {
+        Place::Service(name) => Releases::of_version(layout, name, version),
+        Place::Install(words) => Ok(parse_install(words, parser)?.releases(layout)),
+    }
+}
+
+fn holding(layout: &Layout, place: &Place, version: &str, parser: Parser) -> Result<Holding, CliError> {
+    match find_releases(layout, place, version, parser) {
+        Ok(Some(found)) => found.holding(version),
+        Ok(None) | Err(CliError::NotFound { .. }) => Ok(Holding::NoPlace),
+        Err(error) => Err(error),
+    }
+}
+
+fn releases<'a>(
+    layout: &'a Layout,
+    place: &Place,
+    version: &str,
+    parser: Parser,
+) -> Result<Releases<'a>, CliError> {
+    find_releases(layout, place, version, parser)?.ok_or_else(|| CliError::Refused {
         what: "the service has no directory with `{version}`, in which a release could go".to_owned(),
         hint: "install it with a flag such as --directory '/srv/web/{version}'".to_owned(),
     })

@@ -5,6 +5,7 @@
 //! | `install`, `describe`, `uninstall`, `exec` | The commands |
 //! | `definition`, `dry_run` | The command that its files stand for, and how another differs from that |
 //! | `run_flags`, `routes` | The flags that `install` passes to `run`, and the routes among them |
+//! | `files`, `versions` | The files that a command stands for, and the settings that earlier versions keep |
 //! | `upkeep` | Its part in `upgrade`, `reset` and `hosts address` |
 //! | `restore` | Installing it again from a backup |
 //! | `ports` | Its fixed port, for the firewall |
@@ -22,6 +23,7 @@ mod definition;
 pub(super) mod describe;
 mod dry_run;
 pub(super) mod exec;
+mod files;
 pub(super) mod findings;
 mod hints;
 pub(super) mod install;
@@ -39,6 +41,7 @@ pub(super) mod uninstall;
 mod unit;
 pub(super) mod upkeep;
 mod variables;
+pub(super) mod versions;
 mod volumes;
 mod writable;
 

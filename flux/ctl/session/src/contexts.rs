@@ -14,6 +14,7 @@ pub use self::store::Context;
 use self::store::{DEFAULT_NAME, Store, name, no_context};
 use self::target::context_in_use;
 pub use self::target::{Choice, Target};
+use crate::flags::global::{CONTEXT, Place};
 use crate::host::pin::parse_hash;
 use crate::output::{line, table};
 use crate::{CliError, Session, ssh};
@@ -104,6 +105,33 @@ pub fn run<'a>(
 /// Returns the stored contexts.
 pub fn all() -> Vec<Context> {
     Store::find().map(|store| store.all()).unwrap_or_default()
+}
+
+/// Takes the `context` of a site's file as if it were `--context`, and adds that to the `given` flags. The file must never
+/// reach another cluster by accident, so one without a context does not get the current one of several.
+pub fn take_from_file(
+    place: &mut Place,
+    context: Option<&str>,
+    given: &mut Vec<&'static str>,
+) -> Result<(), CliError> {
+    let usage = |what: String, hint: &str| Err(CliError::Usage { what, hint: hint.to_owned() });
+    let has_other_choice = ["--endpoints", "--root"].iter().any(|flag| given.contains(flag));
+    match (context, place.context.as_deref().map(str::trim).filter(|name| !name.is_empty())) {
+        (Some(name), Some(other)) if name != other => usage(
+            format!("the file is for the context {name}, but --context or {CONTEXT} names {other}"),
+            "for another cluster, give a second -f with a file that overrides `context`",
+        ),
+        (Some(name), _) => {
+            place.context = Some(name.to_owned());
+            given.push("--context");
+            Ok(())
+        }
+        (None, None) if !has_other_choice && all().len() > 1 => usage(
+            "the file names no context, and this machine has several".to_owned(),
+            "add the key context, with a name that `registryctl contexts` lists",
+        ),
+        (None, _) => Ok(()),
+    }
 }
 
 /// Returns the context `name`, or `None` if there is none.

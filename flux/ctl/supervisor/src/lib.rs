@@ -56,6 +56,7 @@ pub use self::settings::flags::Run;
 pub use self::settings::host_address::{
     ADDRESS_VARIABLE, Named, host_name, is_own, local_host, missing, named,
 };
+pub use self::settings::launch::{KEPT_VARIABLE, KeptLaunch};
 pub use self::settings::mounts::{SharedVolume, shared_volumes};
 pub use self::settings::port::port_reference;
 pub use self::settings::prepare;

@@ -18,6 +18,7 @@ mod syntax;
 mod tree;
 mod wording;
 
+pub use document::of_json;
 pub use forms::{List, Spanned, TextOrBlock, spanned_list};
 pub use policy::Policy;
 pub use problem::{Location, Problem};
@@ -55,7 +56,7 @@ pub fn read_json<T: DeserializeOwned, R>(
     policy: Policy,
     then: impl FnOnce(T) -> Result<(R, Vec<Problem>), Problem>,
 ) -> Result<(R, Vec<Problem>), Problem> {
-    let (json, mut warnings) = (&document::of_json(json), policy.check(root)?);
+    let (json, mut warnings) = (&of_json(json), policy.check(root)?);
     let tree = || parse(json).ok().flatten().unwrap_or_else(|| root.clone());
     let relocate =
         |problem: Problem| Problem { at: problem.at.map(|at| tree().same_place(at, root)), ..problem };

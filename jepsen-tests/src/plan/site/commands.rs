@@ -25,6 +25,8 @@ const OPENING_VERSION: &str = "v1";
 pub(crate) enum Step {
     Wait(Duration),
     Run(Invocation),
+    /// Runs the command with a site file that has the service.
+    Apply(Service, Invocation),
     /// Repeats the command until it succeeds, as an operator does whose service is out of order.
     Insist(Invocation),
     /// Changes the service's variables on all hosts.
@@ -171,7 +173,7 @@ impl Draw {
             }
         }
         if self.uses("kill", 12) {
-            let is_long = matches!(command.verb, "deploy" | "restart" | "rollback");
+            let is_long = matches!(command.verb, "apply" | "deploy" | "restart" | "rollback");
             command.kill_after =
                 Some(Duration::from_millis(self.rng.u64(10..if is_long { 5_000 } else { 200 })));
         }
@@ -236,7 +238,23 @@ pub(super) fn releases(seed: u64, service: Service, limit: Duration) -> Vec<Step
 }
 
 impl Draw {
+    /// The supervisors have no units for `apply` to change, so it only deploys.
+    fn apply(&mut self, service: Service, version: &str) {
+        let command =
+            Invocation::new(Action::Deploy(service), "apply", &[service.name(), "--version", version])
+                .with("--deploy-only")
+                .with(self.pick(&["--hold=500ms", "--hold=1s"]));
+        let command = self.vary(
+            command,
+            &[("--stop-first", 25), ("--allow-status-change", 15), ("--ignore-lost-balancers", 20)],
+        );
+        self.steps.push(Step::Apply(service, command));
+    }
+
     fn deploy(&mut self, service: Service, version: &str) {
+        if self.uses("apply", 15) {
+            return self.apply(service, version);
+        }
         let mut command = Invocation::new(Action::Deploy(service), "deploy", &[service.name(), version])
             .with(self.pick(&["--hold=500ms", "--hold=1s", "--hold=2s"]));
         if self.uses("--stop-first", 25) {

@@ -57,6 +57,7 @@ fn twenty_seeds_use_every_command_and_flag() {
     let steps = (1..=20).flat_map(|seed| plan(seed, LIMIT).operators).flat_map(|it| it.into_iter().take(60));
     for step in steps {
         let (Step::Run(it)
+        | Step::Apply(_, it)
         | Step::Insist(it)
         | Step::Drain(_, _, it)
         | Step::DrainHost(_, it)
@@ -70,10 +71,10 @@ fn twenty_seeds_use_every_command_and_flag() {
         let flags = it.flags.iter().map(|flag| flag.split('=').next().unwrap_or_default().to_owned());
         used.extend(flags.chain([it.verb.to_owned()]));
     }
-    let all = "--abort-command --add --add-prefix --alerts --allow-public --allow-status-change --buffer-requests --check --deadline --detach --force --hold \
+    let all = "--abort-command --add --add-prefix --alerts --allow-public --allow-status-change --buffer-requests --check --deadline --deploy-only --detach --force --hold \
         --ignore-lost-balancers --internal --keep --manual --max-errors --max-hold --max-latency --max-requests \
         --min-drain --min-ready --min-requests --min-unready --no-pin --only --policy --queue --replace --response-timeout --retry --revert --route --route-timeout \
-        --skip-tokens --standby --start-timeout --steps --stop-first --tcp-port --tcp-tag --to --wait --yes backup deploy drain \
+        --skip-tokens --standby --start-timeout --steps --stop-first --tcp-port --tcp-tag --to --wait --yes apply backup deploy drain \
         hosts drain hosts resume maintenance \
         promote restart rollback service pause service resume service set service stop snapshot restore snapshot save";
     assert_eq!(Vec::from_iter(used).join(" "), all);

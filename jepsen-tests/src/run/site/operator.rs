@@ -42,15 +42,13 @@ pub(super) async fn work(
             Step::Wait(time) => drop(stop.run_until_cancelled(sleep(*time)).await),
             Step::Run(Invocation { action: Action::Set(_, setting), .. })
                 if setting.is_outage() && is_cautious() => {}
-            Step::Run(command) => {
-                let is_setting = matches!(command.action, Action::Set(..) | Action::Other);
-                let _shared = if is_setting { None } else { Some(deploys.read().await) };
-                let exit = ctl::invoke(site, command).await?;
-                // An earlier deploy is in the way, and would block all further releases.
-                if let (Action::Deploy(service) | Action::Restart(service), Some(6)) = (command.action, exit)
-                {
-                    ctl::invoke(site, &rollback(service)).await?;
-                }
+            Step::Run(command) => run(site, command, deploys).await?,
+            // A release may lack the command.
+            Step::Apply(..) if ctl::help(site, "apply").await?.is_empty() => {}
+            Step::Apply(service, command) => {
+                let file = site.dir.join(format!("{service}.yaml"));
+                std::fs::write(&file, format!("services:\n  {service}: {{ command: [app] }}\n"))?;
+                run(site, &command.clone().with(format!("--file={}", file.display())), deploys).await?;
             }
             Step::Insist(command) => {
                 while ctl::invoke(site, command).await? != Some(0) && !stop.is_cancelled() {
@@ -100,6 +98,17 @@ pub(super) async fn work(
                 }
             }
         }
+    }
+    Ok(())
+}
+
+async fn run(site: &Site<'_>, command: &Invocation, deploys: &RwLock<()>) -> anyhow::Result<()> {
+    let is_setting = matches!(command.action, Action::Set(..) | Action::Other);
+    let _shared = if is_setting { None } else { Some(deploys.read().await) };
+    let exit = ctl::invoke(site, command).await?;
+    // An earlier deploy is in the way, and would block all further releases.
+    if let (Action::Deploy(service) | Action::Restart(service), Some(6)) = (command.action, exit) {
+        ctl::invoke(site, &rollback(service)).await?;
     }
     Ok(())
 }

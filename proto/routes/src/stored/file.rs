@@ -19,13 +19,16 @@ pub struct RoutesFile {
 impl RoutesFile {
     /// Parses the routes of `service`. A list may be below the key `routes`.
     pub fn parse(service: &str, text: &str) -> Result<RoutesFile, Problem> {
-        let empty =
-            |at| Problem { at, message: "the file has no routes; write [] to remove all routes".into() };
         let root = match addresses(text) {
             Some(list) => list,
             None => yaml::parse(text)?.ok_or_else(|| empty(None))?,
         };
-        let root = definitions(service, &root)?.unwrap_or(root);
+        RoutesFile::of_node(service, &root)
+    }
+
+    /// Like [`RoutesFile::parse`], for a part of another file.
+    pub fn of_node(service: &str, root: &Node) -> Result<RoutesFile, Problem> {
+        let root = definitions(service, root)?.unwrap_or_else(|| root.clone());
         let mut list = &root;
         if let Value::Map(entries) = &*root.value
             && let Some(routes) = entries.iter().find(|entry| &*entry.key == "routes")
@@ -60,6 +63,10 @@ impl RoutesFile {
         }
         Ok(file)
     }
+}
+
+fn empty(at: Option<Location>) -> Problem {
+    Problem { at, message: "the file has no routes; write [] to remove all routes".into() }
 }
 
 fn route(service: &str, node: &Node, warnings: &mut Vec<Problem>) -> Result<StoredRoute, Problem> {

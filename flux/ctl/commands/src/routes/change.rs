@@ -30,7 +30,7 @@ const REQUEST_BYTES_MAX: usize = 1_000_000;
 #[command(group(ArgGroup::new("routes").args(["route", "routes_file"])))]
 pub(crate) struct ChangeFlags {
     #[command(flatten)]
-    short: RouteFlags,
+    pub(crate) short: RouteFlags,
     /// Replace the service's routes with those in this YAML or JSON file, or - for standard input. It has a list of routes
     /// with the keys of the route reference.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["policy", "strip_prefix", "buffer_requests", "route_timeout"])]
@@ -51,6 +51,9 @@ pub(crate) struct ChangeFlags {
     /// Check the routes and print what would change.
     #[arg(long, requires = "routes", conflicts_with_all = ["wait", "min_ready", "min_drain", "traffic", "internal", "max_requests", "alerts", "tcp_port", "tcp_tag", "response_timeout", "retry", "add_prefix"])]
     pub(crate) dry_run: bool,
+    /// The routes of `apply`, which replace all others.
+    #[arg(skip)]
+    declared: Option<Vec<StoredRoute>>,
 }
 
 /// The validated routes that a service is to have.
@@ -72,6 +75,12 @@ pub(crate) struct Change<'a> {
 }
 
 impl ChangeFlags {
+    /// Makes `routes` all routes of the service, in place of those of the flags.
+    pub(crate) fn declare(&mut self, routes: Vec<StoredRoute>, shares_host: bool) {
+        self.share_host = shares_host && routes.iter().any(|route| !route.hosts().is_empty());
+        self.declared = Some(routes);
+    }
+
     /// Reads and validates the routes. Returns `None` if the flags name none.
     pub(crate) async fn read<'a>(
         &self,
@@ -80,6 +89,9 @@ impl ChangeFlags {
     ) -> Result<Option<Change<'a>>, CliError> {
         let given = match &self.routes_file {
             Some(path) => read_file(session, service, path).await?,
+            None if let Some(routes) = &self.declared => {
+                routes.iter().cloned().map(GivenRoute::of_shorthand).collect()
+            }
             None if self.short.route.is_empty() => return Ok(None),
             None if self.short.is_none() => Vec::new(),
             None => self.short.parse(service)?.into_iter().map(GivenRoute::of_shorthand).collect(),
@@ -120,7 +132,8 @@ impl ChangeFlags {
                 losses.push((old.name().to_owned(), lost.join(", ")));
             }
         }
-        let suggests_add = !self.add && !routes.is_empty() && self.routes_file.is_none();
+        let suggests_add =
+            !self.add && !routes.is_empty() && self.routes_file.is_none() && self.declared.is_none();
         if suggests_add && !self.replace {
             refuse_removal(service, &listed, &routes)?;
         }

@@ -17,9 +17,9 @@ use tokio::process::Command;
 
 use crate::config::record::{NODE, Record};
 use crate::config::service_files::installed;
-use crate::config::shared::to_json;
 use crate::system::changes::Changes;
 use crate::system::failpoint;
+use crate::yaml_json::to_json;
 
 /// The first backup of this many days is kept, so that repeated backups do not displace those of earlier days.
 const DAYS_KEPT: usize = 7;

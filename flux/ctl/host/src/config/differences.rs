@@ -12,7 +12,8 @@ use serde_json::Value;
 use super::applied::Applied;
 use super::files::{ROUTES_SECTION, listeners_section};
 use super::record::Record;
-use super::shared::{SHARED_KEYS, to_json};
+use super::shared::SHARED_KEYS;
+use crate::yaml_json::to_json;
 
 /// The keys of `balancer.yaml` whose values belong to one host.
 const OWN_KEYS: [&str; 9] = [

@@ -3,12 +3,15 @@
 //! A word is quoted twice: for the shell or for systemd's splitting of `$OPTIONS`, and then for the environment file. Double
 //! quotes and backslashes mean the same to all three.
 
+use std::collections::BTreeMap;
+
 use flux_session::CliError;
 use flux_session::host::layout::{self, Layout};
 use flux_session::host::secret;
 use flux_session::registry::digests::{self, Setup};
-use flux_supervisor::port_reference;
+use flux_supervisor::{KEPT_VARIABLE, KeptLaunch, port_reference};
 
+use crate::remote::installed::{KeptSettings, VersionSettings};
 use crate::system::unit_syntax::assignments;
 
 const BEGIN: &str = "# `registryctl install` replaces the lines up to the next comment.\n";
@@ -16,6 +19,9 @@ const END: &str = "# Give variables with `install --env-file`. Any that follow h
 
 /// The start of the comment with the flags of `install` that the supervisor does not get. JSON follows.
 const OTHER_FLAGS: &str = "# For `registryctl describe`: ";
+
+/// The start of the comment with the flags and commands that earlier versions keep. JSON follows.
+const KEPT_SETTINGS: &str = "# For earlier versions: ";
 
 /// The comment with which release 0.1.2 has ended its lines.
 const END_OF_0_1_2: &str = "# Variables for the program may follow. `systemctl reload` applies them.\n";
@@ -40,7 +46,7 @@ Delegate=yes
 
 /// Returns whether `install` sets the variable in the environment file.
 pub(crate) fn is_own_variable(name: &str) -> bool {
-    matches!(name, "COMMAND" | "OPTIONS" | digests::VARIABLE | REPLACE_HUNG_VARIABLE)
+    matches!(name, "COMMAND" | "OPTIONS" | digests::VARIABLE | KEPT_VARIABLE | REPLACE_HUNG_VARIABLE)
 }
 
 /// Removes the differences between environment files that have no effect.
@@ -84,7 +90,7 @@ pub(crate) fn env_file(
     user_part: &str,
     variables: &str,
 ) -> String {
-    let command = join(command.iter().map(|word| quote(word, expands_port)));
+    let command = command_text(command, expands_port);
     let options = join(options.iter().map(|word| quote(word, false)));
     let checksum = checksum_line(user_part, variables);
     format!(
@@ -92,6 +98,11 @@ pub(crate) fn env_file(
         env_value(&command),
         env_value(&options)
     )
+}
+
+/// Returns the value of `COMMAND`.
+pub(crate) fn command_text(command: &[String], expands_port: bool) -> String {
+    join(command.iter().map(|word| quote(word, expands_port)))
 }
 
 pub(crate) fn checksum_line(user_part: &str, variables: &str) -> String {
@@ -112,6 +123,32 @@ pub(crate) fn with_other_flags(text: &str, json: &str) -> String {
 /// Returns the JSON of the flags that the supervisor does not get. Releases up to 0.1.5 did not record them.
 pub(crate) fn other_flags(text: &str) -> Option<&str> {
     text.lines().find_map(|line| line.strip_prefix(OTHER_FLAGS))
+}
+
+/// Adds the comment that [`kept_settings`] reads, and the supervisor's variable, to the result of [`env_file`].
+pub(crate) fn with_kept_settings(
+    text: &str,
+    kept: &KeptSettings,
+    launches: &BTreeMap<String, KeptLaunch>,
+) -> String {
+    if kept.is_empty() {
+        return text.to_owned();
+    }
+    let without_secrets = BTreeMap::from_iter(kept.iter().map(|(version, settings)| {
+        (version, VersionSettings { variables: BTreeMap::new(), ..settings.clone() })
+    }));
+    let (comment, variable) = (serde_json::json!(without_secrets), serde_json::json!(launches).to_string());
+    text.replacen(
+        END,
+        &format!("{KEPT_SETTINGS}{comment}\n{KEPT_VARIABLE}={}\n{END}", env_value(&variable)),
+        1,
+    )
+}
+
+/// Returns the settings that earlier versions keep, without their variables.
+pub(crate) fn kept_settings(text: &str) -> KeptSettings {
+    let json = text.lines().find_map(|line| line.strip_prefix(KEPT_SETTINGS));
+    json.and_then(|json| serde_json::from_str(json).ok()).unwrap_or_default()
 }
 
 /// Returns `text` as a value in an environment file.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use flux_config::yaml::{self, Node};
+use flux_config::yaml;
 use flux_input::file;
 use flux_session::CliError;
 use flux_session::host::layout::{
@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::applied::{Applied, Entry};
+use crate::yaml_json::to_json;
 
 /// The keys of `balancer.yaml` that an invitation passes on.
 pub(crate) const SHARED_KEYS: [&str; 3] = ["trustedProxies", "acme", "policies"];
@@ -187,19 +188,4 @@ fn read_text(layout: &Layout, key: &str, name: &str) -> Result<String, CliError>
     fs::read(&path)
         .and_then(decode)
         .map_err(|error| CliError::Other(format!("cannot read {}: {error}", path.display())))
-}
-
-/// Scalars stay text, because the type of a key decides how its value is read.
-pub(crate) fn to_json(node: &Node) -> Value {
-    match &*node.value {
-        yaml::Value::Null => Value::Null,
-        yaml::Value::Scalar { text, is_typed: true } if text == "true" || text == "false" => {
-            (text == "true").into()
-        }
-        yaml::Value::Scalar { text, .. } => text.as_str().into(),
-        yaml::Value::List(items) => items.iter().map(to_json).collect(),
-        yaml::Value::Map(entries) => Value::Object(
-            entries.iter().map(|entry| (entry.key.to_string(), to_json(&entry.value))).collect(),
-        ),
-    }
 }

@@ -15,7 +15,7 @@ type Record = BTreeMap<PathBuf, u32>;
 
 /// Records the files before the first host gets them, and with `are_sent` their contents after the last has them. A failure
 /// costs only the warning.
-pub(super) async fn remember(session: &Session<'_>, service: &str, files: &[PathBuf], are_sent: bool) {
+pub(crate) async fn remember(session: &Session<'_>, service: &str, files: &[PathBuf], are_sent: bool) {
     let earlier = read(session, service).await.unwrap_or_default();
     let entry = |file: &PathBuf| {
         let (path, now) = (std::path::absolute(file).ok()?, digest(file)?);
@@ -44,7 +44,7 @@ pub(crate) async fn warn_of_edits(session: &Session<'_>, service: &str) {
     for (file, sent) in read(session, service).await.unwrap_or_default() {
         if digest(&file).is_some_and(|now| now != sent) {
             session.log(&format!(
-                "warning: {} has changed, but {service} keeps its copy until you repeat `install` with --on",
+                "warning: {} has changed, but {service} keeps its copy until you repeat `apply`, or `install` with --on",
                 file.display()
             ));
         }

@@ -10,6 +10,7 @@ use flux_session::files::dotenv::Variable;
 use proto::registry::v1 as wire;
 use serde::{Deserialize, Serialize};
 
+use super::installed::KeptSettings;
 use crate::balancer_settings::Settings;
 use crate::own_address::OwnAddress;
 
@@ -30,6 +31,12 @@ pub(crate) enum Request {
     Greet { name: String, address: String },
     /// Checks the words of an `install`. The reply is an [`Inspection`].
     Inspect { words: Vec<String> },
+    /// The reply has an [`Installed`](super::installed::Installed) for each service, by name.
+    ListServices,
+    /// Tries the words of an `install` without changing anything, and looks for `releases`. The reply is a [`Preview`].
+    Preview { words: Vec<String>, sent: Sent, releases: Vec<(Place, String)> },
+    /// The reply is a [`Holding`].
+    FindRelease { place: Place, version: String },
     /// Offers a release. If the reply is true, the archive follows, and then the directory as a second reply.
     Store {
         place: Place,
@@ -153,7 +160,7 @@ pub(crate) struct Archive {
 }
 
 /// What an `install` gets besides its words.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Sent {
     /// The last value of a name counts.
@@ -163,6 +170,38 @@ pub(crate) struct Sent {
     /// The path of one of those files that has no variables.
     pub empty_file: Option<String>,
     pub digest_key: Option<String>,
+    pub site: Option<FromSite>,
+}
+
+/// What `apply` adds to an `install`. The variables that it sends are then all that the service has.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct FromSite {
+    /// The version that the service runs, or empty.
+    pub running: String,
+    pub kept: KeptSettings,
+}
+
+/// What an `install` would do.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Preview {
+    pub inspection: Inspection,
+    /// Whether it would do anything.
+    pub is_due: bool,
+    /// Each is a clause such as `add --copies 2`.
+    pub changes: Vec<String>,
+    /// One for each release of the request.
+    pub releases: Vec<Holding>,
+}
+
+/// Whether a host has a release.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) enum Holding {
+    /// The service has no directory with `{version}`.
+    NoPlace,
+    Missing,
+    /// It has the hash of its archive, if an upload has brought it.
+    Present(Option<String>),
 }
 
 #[derive(Default, Serialize, Deserialize)]

@@ -16,9 +16,10 @@ use rustix::fs::{CWD, RenameFlags, renameat_with};
 use serde::{Deserialize, Serialize};
 
 use crate::config::record::is_name;
-use crate::config::service_files::installed;
+use crate::config::service_files::{installed, kept_settings};
 use crate::remote::archive;
-use crate::remote::protocol::Archive;
+use crate::remote::installed::flag_words;
+use crate::remote::protocol::{Archive, Holding};
 use crate::system::changes::write_file;
 use crate::system::unit_syntax::{assignments, words};
 
@@ -112,6 +113,28 @@ impl<'a> Releases<'a> {
             found.iter().rfind(|it| it.name == name).map(|it| words(&it.value)).unwrap_or_default()
         });
         Ok(Releases::of_words(layout, &options, &command))
+    }
+
+    /// Like [`Releases::of_service`], for a version that may have settings of its own.
+    pub fn of_version(
+        layout: &'a Layout,
+        name: &str,
+        version: &str,
+    ) -> Result<Option<Releases<'a>>, CliError> {
+        let latest = Releases::of_service(layout, name)?;
+        let text = layout.read(&format!("{}/{name}.env", layout::SERVICES))?.unwrap_or_default();
+        Ok(kept_settings(&text).get(version).map_or(latest, |kept| {
+            Releases::of_words(layout, &Vec::from_iter(kept.flags.iter().flat_map(flag_words)), &kept.command)
+        }))
+    }
+
+    pub fn holding(&self, version: &str) -> Result<Holding, CliError> {
+        if !self.directory(version)?.is_dir() {
+            return Ok(Holding::Missing);
+        }
+        let copied =
+            self.record()?.into_iter().find(|it| it.pattern == self.pattern && it.version == version);
+        Ok(Holding::Present(copied.map(|copied| copied.sha256)))
     }
 
     pub fn directory(&self, version: &str) -> Result<PathBuf, CliError> {

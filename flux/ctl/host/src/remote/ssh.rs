@@ -24,14 +24,18 @@ const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// What the host's command may do. `sudo` can tell the two apart.
 #[derive(Clone, Copy)]
-pub(super) enum Scope {
+pub(crate) enum Scope {
     Everything,
+    /// Everything, for `apply` before it changes anything.
+    Site,
+    /// Everything, for a step of `apply`.
+    Step,
     Uploads,
     /// Everything, on a machine that need not be a host yet.
     Setup,
 }
 
-pub(super) struct Connection {
+pub(crate) struct Connection {
     pub host: String,
     /// The arguments with which the user can try `ssh`.
     destination: String,
@@ -64,14 +68,24 @@ pub(super) async fn connect_all(
 ) -> Result<Vec<Connection>, CliError> {
     let mut connections = Vec::new();
     for host in hosts {
-        let command =
-            if matches!(scope, Scope::Uploads) { "registryctl over-ssh --uploads-only" } else { SERVER };
-        let mut connection =
-            Connection::open(session, label(host), &destination(session, host).await, command, scope)?;
-        connection.greet(session, host).await?;
-        connections.push(connection);
+        connections.push(Box::pin(connect(session, host, scope)).await?);
     }
     Ok(connections)
+}
+
+pub(crate) async fn connect(
+    session: &Session<'_>,
+    host: &wire::Host,
+    scope: Scope,
+) -> Result<Connection, CliError> {
+    let command =
+        if matches!(scope, Scope::Uploads) { "registryctl over-ssh --uploads-only" } else { SERVER };
+    let mut connection =
+        Connection::open(session, label(host), &destination(session, host).await, command, scope)?;
+    // The errors of a first contact say that no host was changed.
+    connection.is_greeted = matches!(scope, Scope::Step);
+    connection.greet(session, host).await?;
+    Ok(connection)
 }
 
 /// Returns the name of `host` in messages.
@@ -115,8 +129,10 @@ impl Connection {
         remote_command: &str,
         scope: Scope,
     ) -> Result<Connection, CliError> {
-        session.console.progress(&format!("connecting to {host}"));
-        session.console.end_progress();
+        if !matches!(scope, Scope::Step) {
+            session.console.progress(&format!("connecting to {host}"));
+            session.console.end_progress();
+        }
         let mut command = ssh::command();
         // A package is compressed already, and a release is not.
         command.arg("-T").args((!matches!(scope, Scope::Setup)).then_some("-C"));
@@ -238,7 +254,7 @@ impl Connection {
                             ssh = command!("ssh {}", destination),
                         )
                     }
-                    Scope::Setup => format!(
+                    Scope::Setup | Scope::Site | Scope::Step => format!(
                         "check that `{ssh}` works, and repeat the command",
                         ssh = command!("ssh {}", destination),
                     ),

@@ -23,6 +23,7 @@ pub(crate) async fn for_deploy(
     version: &str,
     directory: &Path,
     on: &[String],
+    excluded: &[PathBuf],
 ) -> Result<(), CliError> {
     let placements = Box::pin(session.client.placements(Some(service))).await;
     let placements =
@@ -61,7 +62,7 @@ pub(crate) async fn for_deploy(
         let name = if host.name.is_empty() { &host.address } else { &host.name };
         session.log(&format!("warning: {name} is drained and off, so it does not get {version}; repeat this command once it is back"));
     }
-    let mut packed = pack(session, directory, &[]).await?;
+    let mut packed = pack(session, directory, excluded).await?;
     for mut connection in Box::pin(ssh::connect_all(session, &chosen, Scope::Uploads)).await? {
         store(session, &mut connection, Place::Service(service.to_owned()), version, &mut packed).await?;
         connection.close(session).await;
@@ -156,7 +157,11 @@ fn left_out(directory: &Path, env_files: &[PathBuf]) -> Vec<PathBuf> {
     env_files.iter().filter_map(within).collect()
 }
 
-async fn pack(session: &Session<'_>, directory: &Path, env_files: &[PathBuf]) -> Result<Packed, CliError> {
+pub(crate) async fn pack(
+    session: &Session<'_>,
+    directory: &Path,
+    env_files: &[PathBuf],
+) -> Result<Packed, CliError> {
     let (path, excluded) = (directory.to_owned(), [env_files, &originals::files()].concat());
     let packed = tokio::task::spawn_blocking(move || archive::pack(&path, &excluded)).await;
     let packed = packed.unwrap_or_else(|error| Err(error.into())).map_err(|error| CliError::Usage {
@@ -174,7 +179,7 @@ async fn pack(session: &Session<'_>, directory: &Path, env_files: &[PathBuf]) ->
     Ok(packed)
 }
 
-async fn fetch(
+pub(crate) async fn fetch(
     session: &Session<'_>,
     connection: &mut Connection,
     place: Place,
@@ -189,7 +194,7 @@ async fn fetch(
     Ok(Packed { file, archive, private: Vec::new(), left_out: Vec::new() })
 }
 
-async fn store(
+pub(crate) async fn store(
     session: &Session<'_>,
     connection: &mut Connection,
     place: Place,

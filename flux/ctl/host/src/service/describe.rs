@@ -7,22 +7,23 @@ use flux_session::{CliError, Session};
 use serde_json::json;
 
 use super::Service;
-use super::run_flags::flag_words;
 use crate::remote::On;
 use crate::remote::description::Description;
+use crate::remote::installed::flag_words;
 use crate::remote::releases::Releases;
 use crate::system::unit_syntax::assignments;
 
-pub(crate) const HELP: &str = "Example:
+pub(crate) const HELP: &str = "Examples:
+  registryctl describe >flux.yaml
   registryctl describe web --on all
 
-Hosts that differ get a command each. The values of the variables are not shown.
-Running the printed command changes nothing.";
+With a service, hosts that differ get a command each. The values of the variables are never shown.
+Applying the printed file, or running the printed command, changes nothing.";
 
 #[derive(Debug, Args)]
 pub struct Describe {
     /// Service name.
-    service: String,
+    pub(crate) service: Option<String>,
     #[command(flatten)]
     _on: On,
 }
@@ -32,15 +33,22 @@ pub(crate) async fn run(
     layout: &Layout,
     flags: &Describe,
 ) -> Result<(), CliError> {
+    let name = flags.service.as_deref().unwrap_or_default();
     let missing = || CliError::NotFound {
-        what: format!("the service {} is not installed on this host", flags.service),
+        what: format!("the service {name} is not installed on this host"),
         hint: "--on all asks the hosts that have it".to_owned(),
     };
     if !layout.has(flux_session::host::layout::RECORD) {
         return Err(missing());
     }
-    let service = Service::new(layout, &flags.service)?;
+    let service = Service::new(layout, name)?;
     let definition = Box::pin(service.definition(session)).await?.ok_or_else(missing)?;
+    let installed = Box::pin(service.installed(session)).await?.ok_or_else(missing)?;
+    // After a rollback, the running version may have other settings than the latest ones.
+    let settings = installed.settings_of(
+        &service.last_version().or(installed.first_version().map(str::to_owned)).unwrap_or_default(),
+    );
+    let definition = if *settings == installed.latest { definition } else { definition.with(settings) };
     let mut notes = Vec::new();
     if !definition.is_exact {
         notes.push(
@@ -59,10 +67,10 @@ pub(crate) async fn run(
         notes.push(format!("Set by hand in /{}: {}.", service.env, own.join(", ")));
     }
     let description = Description {
-        service: flags.service.clone(),
+        service: name.to_owned(),
         flags: definition.flags.iter().flat_map(flag_words).collect(),
         command: definition.command,
-        variables: service.stored_variables()?.by_name.into_keys().collect(),
+        variables: settings.variables.keys().cloned().collect(),
         notes,
     };
     session.print(&if session.output.json { line(&json!(description)) } else { description.text(None) })

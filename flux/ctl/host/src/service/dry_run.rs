@@ -10,9 +10,9 @@ use serde_json::json;
 
 use super::Service;
 use super::definition::Definition;
+use super::files::Files;
 use super::routes::{self, REMOVAL};
-use super::run_flags::{Flag, flag_words};
-use super::unit::Files;
+use crate::remote::installed::{Flag, flag_words};
 use crate::remote::releases::Releases;
 use crate::system::units;
 
@@ -22,6 +22,8 @@ enum Action {
     Start,
     Reload,
     Restart,
+    /// The files change, but not for the running version.
+    Record,
     None,
 }
 
@@ -32,6 +34,49 @@ struct Differences {
 }
 
 impl Service<'_> {
+    /// Returns whether the command would change this host, and how that would differ from what runs.
+    pub(super) async fn changes(
+        &self,
+        session: &Session<'_>,
+        files: &Files<'_>,
+    ) -> Result<(bool, Vec<String>), CliError> {
+        let (action, Differences { mut changes, .. }) = Box::pin(self.compare_files(session, files)).await?;
+        match action {
+            Action::Install => changes = vec!["install".to_owned()],
+            Action::Start => changes.push("start its unit".to_owned()),
+            Action::Restart => changes.push("restart its unit".to_owned()),
+            Action::Record if changes.is_empty() => {
+                changes.push("record the settings of other versions".to_owned())
+            }
+            Action::Reload | Action::Record | Action::None => {}
+        }
+        Ok((!matches!(action, Action::None), changes))
+    }
+
+    async fn compare_files(
+        &self,
+        session: &Session<'_>,
+        files: &Files<'_>,
+    ) -> Result<(Action, Differences), CliError> {
+        let (mut old, new) = (Box::pin(self.definition(session)).await?, self.definition_in(&files.env)?);
+        if let Some(kept) = files.versions.kept_for_running() {
+            old = old.map(|latest| latest.with(kept));
+        }
+        let mut found = Differences::default();
+        found.compare_definitions(old.as_ref(), &new);
+        found.compare_variables(files);
+        let action = match &old {
+            Some(old) => Box::pin(self.action(files, old, &new)).await?,
+            None => Action::Install,
+        };
+        if matches!(action, Action::Reload | Action::Restart) && found.changes.is_empty() {
+            found
+                .changes
+                .push("apply files that were edited, have failed, or are of an earlier release".to_owned());
+        }
+        Ok((action, found))
+    }
+
     pub(super) async fn dry_run(
         &self,
         session: &mut Session<'_>,
@@ -39,10 +84,7 @@ impl Service<'_> {
         wanted: &[StoredRoute],
         releases: Option<Releases<'_>>,
     ) -> Result<(), CliError> {
-        let (old, new) = (Box::pin(self.definition(session)).await?, self.definition_in(&files.env)?);
-        let mut found = Differences::default();
-        found.compare_definitions(old.as_ref(), &new);
-        found.compare_variables(files);
+        let (action, mut found) = Box::pin(self.compare_files(session, files)).await?;
         if self.seed()?.is_none() {
             Box::pin(self.compare_registry(session, files, wanted, &mut found)).await?;
         }
@@ -58,23 +100,14 @@ impl Service<'_> {
                 .changes
                 .push(format!("need the release {version}, which this host lacks; --upload brings it"));
         }
-        let action = match &old {
-            Some(old) => Box::pin(self.action(files, old, &new)).await?,
-            None => Action::Install,
-        };
         let (name, summary) = match action {
             Action::Install => ("install", "would be installed"),
             Action::Start => ("start", "would be started"),
             Action::Reload => ("reload", "would get new copies in place of the running ones"),
             Action::Restart => ("restart", "would restart its unit"),
             Action::None if found.changes.is_empty() => ("none", "would not change"),
-            Action::None => ("none", "would keep its copies"),
+            Action::None | Action::Record => ("none", "would keep its copies"),
         };
-        if matches!(action, Action::Reload | Action::Restart) && found.changes.is_empty() {
-            found
-                .changes
-                .push("apply files that were edited, have failed, or are of an earlier release".to_owned());
-        }
         let Differences { changes, stays } = found;
         if session.output.json {
             return session.print(&line(
@@ -101,8 +134,12 @@ impl Service<'_> {
         if has_new_token || files.host.is_some() && self.host().await != files.host {
             return Ok(Action::Restart);
         }
+        let needs_retry = Box::pin(self.needs_retry(files)).await;
         Ok(match self.verb_for(files, self.supervisor().await.as_ref())? {
-            None if !self.status().await.has_failed() => Action::None,
+            None if !needs_retry => Action::None,
+            Some("reload") if files.keeps_copies && !needs_retry && files.flags.is_replaceable() => {
+                Action::Record
+            }
             None | Some("reload") if files.flags.is_replaceable() => Action::Reload,
             _ => Action::Restart,
         })

@@ -9,24 +9,22 @@ use flux_routes::StoredRoute;
 use flux_session::files::dotenv;
 use flux_session::host::layout::{Layout, failed};
 use flux_session::host::secret;
-use flux_session::registry::digests::{self, Setup};
 use flux_session::registry::exposure;
 use flux_session::{CliError, Session};
-use flux_supervisor::{Run, UnitStatus, Variables, Words};
+use flux_supervisor::{Run, UnitStatus};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::definition::OtherFlags;
-use super::sandbox::{Sandbox, SandboxFlags};
-use super::unit::Files;
-use super::{Service, hints, interruptible};
+use super::files::Files;
+use super::sandbox::SandboxFlags;
+use super::{Service, interruptible};
 use crate::config::record::{Record, is_name};
-use crate::config::service_files::{env_file, follows, with_digests, with_other_flags};
+use crate::config::service_files::follows;
 use crate::remote::On;
-use crate::remote::protocol::{Inspection, Sent, VARIABLES_SOURCE};
+use crate::remote::protocol::{FromSite, Inspection, Preview, Sent};
 use crate::remote::releases::Releases;
 use crate::servers::internal;
 use crate::service::routes::{self, Routes};
-use crate::service::run_flags::{RunFlags, words_of};
+use crate::service::run_flags::RunFlags;
 use crate::system::changes::Changes;
 
 pub(crate) const HELP: &str = "Examples:
@@ -55,21 +53,21 @@ const READY: &str = "ready";
 #[derive(Args)]
 pub struct Install {
     #[command(flatten)]
-    run: RunFlags,
+    pub(super) run: RunFlags,
     /// Delete a variable that an earlier `install` has stored. May be repeated.
     #[arg(long, value_name = "NAME")]
-    unset_env: Vec<String>,
+    pub(super) unset_env: Vec<String>,
     /// Add the grant read:SERVICE or balance:SERVICE to the service's token, for a program that finds other services
     /// with the SDK. It implies --pass-credentials. May be repeated.
     #[arg(long, value_name = "GRANT", value_delimiter = ',', value_parser = grant, conflicts_with = "image")]
-    grant: Vec<String>,
+    pub(super) grant: Vec<String>,
     #[command(flatten)]
-    waivers: flux_supervisor::WaiverFlags,
+    pub(super) waivers: flux_supervisor::WaiverFlags,
     #[command(flatten)]
-    sandbox: SandboxFlags,
+    pub(super) sandbox: SandboxFlags,
     /// Allow --route on a host name that belongs to another service. It works only on a host that has a node.
     #[arg(long, requires = "route")]
-    share_host: bool,
+    pub(super) share_host: bool,
     /// Print what would change, and what would stay although the command lacks it. Nothing is changed or uploaded.
     #[arg(long)]
     dry_run: bool,
@@ -96,13 +94,8 @@ impl Install {
         Releases::of_words(layout, &self.run.options(), &self.run.command)
     }
 
-    async fn variables(&self, run: &Run) -> Result<Variables, CliError> {
-        let Some(sent) = &self.sent else { return Variables::given(run).await };
-        let mut all = Variables::default();
-        all.extend(sent.variables.iter().cloned());
-        all.sources.extend(sent.has_files.then(|| VARIABLES_SOURCE.to_owned()));
-        all.empty_files.extend(sent.empty_file.clone().map(|path| (Some(VARIABLES_SOURCE.to_owned()), path)));
-        Ok(all)
+    pub(super) fn site(&self) -> Option<&FromSite> {
+        self.sent.as_ref()?.site.as_ref()
     }
 }
 
@@ -159,39 +152,27 @@ fn grant(text: &str) -> Result<String, &'static str> {
     }
 }
 
+/// Checks a command line of `apply`, and tells what it would do.
+pub(crate) async fn preview(
+    session: &mut Session<'_>,
+    layout: &Layout,
+    given: &Install,
+) -> Result<Preview, CliError> {
+    let inspection = Box::pin(inspect(session, layout, given)).await?;
+    let service = Service::new(layout, &given.run.service)?;
+    let flags = Box::pin(service.completed_flags(session, given)).await?;
+    let files = Box::pin(service.files(session, given, flags, true)).await?;
+    let (is_due, changes) = Box::pin(service.changes(session, &files)).await?;
+    Ok(Preview { inspection, is_due, changes, releases: Vec::new() })
+}
+
 pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout, given: &Install) -> Result<(), CliError> {
     let service = Service::new(layout, &given.run.service)?;
     service.connect(session)?;
-    let has_followed = layout.read(&service.env)?.is_some_and(|text| follows(&text));
-    let mut flags = given.run.completed(has_followed)?;
-    if !given.grant.is_empty() {
-        flags.set("pass-credentials");
-    }
-    let old = service.flags();
-    service.require_own_volumes(&flags.check()?, old.as_deref())?;
-    Box::pin(service.decide_nat(session, &mut flags, old.as_deref())).await?;
-    if has_followed && !flags.has("follow") {
-        session.log("warning: the service will no longer follow deploys or get FLUX_VERSION; to keep that, add --follow");
-    }
-    if layout.is_system && !flags.has("image") && service.name.len() > SANDBOXED_NAME_BYTES_MAX {
-        let hint = format!("use up to {SANDBOXED_NAME_BYTES_MAX} characters");
-        return Err(CliError::Usage { what: "the service's name is too long for systemd".to_owned(), hint });
-    }
-    if flags.has("version") && !flags.has("follow") {
-        session.log(
-            "warning: with a fixed port, `registryctl deploy` cannot replace this service; see --stop-first",
-        );
-    }
-    if !flags.has("image") && flags.values("state-dir").any(|path| !path.starts_with("/var/lib/flux-run/")) {
-        session.log("warning: --state-dir has no effect unless the unit's ReadWritePaths= has it; `install` needs no --state-dir");
-    }
-    if !given.unset_env.iter().all(|name| dotenv::is_name(name)) {
-        let hint = "give one name in each flag, without a value".to_owned();
-        return Err(CliError::Usage { what: "--unset-env has an invalid name".to_owned(), hint });
-    }
+    let flags = Box::pin(service.completed_flags(session, given)).await?;
     let (wanted, mut changes) = (flags.check()?.routes.parse(service.name)?, Changes::new(layout));
     interruptible(session, changes.lock(session)).await?;
-    let files = interruptible(session, Box::pin(service.files(session, given, flags))).await?;
+    let files = interruptible(session, Box::pin(service.files(session, given, flags, given.dry_run))).await?;
     if given.dry_run {
         return Box::pin(service.dry_run(session, &files, &wanted, given.releases(layout))).await;
     }
@@ -234,72 +215,41 @@ pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout, given: &Inst
 }
 
 impl Service<'_> {
-    /// Checks the command line, and returns the files that it stands for.
-    async fn files<'a>(
-        &self,
-        session: &Session<'_>,
-        given: &'a Install,
-        mut flags: RunFlags,
-    ) -> Result<Files<'a>, CliError> {
-        let (run, has_image, layout) = (Box::new(flags.check()?), flags.has("image"), self.layout);
-        let own_lines = self.own_lines()?;
-        let (all, variables, variable_changes) =
-            self.next_variables(session, given.variables(&run).await?, &given.unset_env)?;
-        self.check_variables(session, &flags, &all)?;
-        Box::pin(flux_supervisor::preview(session, &run, &all, &layout.endpoints()?)).await?;
-        if has_image {
-            Box::pin(self.require_fitting_engine(&run)).await?;
+    /// Checks the flags, and adds the defaults of `install`.
+    async fn completed_flags(&self, session: &Session<'_>, given: &Install) -> Result<RunFlags, CliError> {
+        let has_followed = self.layout.read(&self.env)?.is_some_and(|text| follows(&text));
+        let mut flags = given.run.completed(has_followed)?;
+        if !given.grant.is_empty() {
+            flags.set("pass-credentials");
         }
-        hints::before_start(layout, &flags).iter().for_each(|text| session.log(&format!("warning: {text}")));
-        let mut sandbox =
-            Sandbox::new(&given.sandbox, &layout.path(&self.state), has_image, layout.is_system)?;
-        sandbox.own_user = self.user_to_declare().await;
-        let key =
-            given.sent.as_ref().and_then(|it| it.digest_key.clone()).or_else(|| Some(self.digest_key()?.key));
-        let words = [
-            flags.common_words(),
-            given.sandbox.common_words(),
-            given.grant.clone(),
-            vec![own_lines.clone()],
-        ]
-        .concat();
-        let setup = key.map(|key| Setup {
-            flags: digests::digest(&key, "flags", words.iter().map(String::as_str)),
-            key,
-        });
-        let grants = given.grant.iter().map(|grant| ("grant".to_owned(), Some(grant.clone())));
-        let mut other =
-            OtherFlags { flags: given.sandbox.pairs().into_iter().chain(grants).collect(), engine_words: 0 };
-        if has_image {
-            let added = sandbox.engine_flags(&Words::of(&run, &run.instance.version)?)?;
-            other.engine_words = added.len();
-            flags.command = [added, flags.command].concat();
+        let old = self.flags();
+        self.require_own_volumes(&flags.check()?, old.as_deref())?;
+        Box::pin(self.decide_nat(session, &mut flags, old.as_deref())).await?;
+        if has_followed && !flags.has("follow") {
+            session.log("warning: the service will no longer follow deploys or get FLUX_VERSION; to keep that, add --follow");
         }
-        Box::pin(self.require_data(session, &flags, given.dry_run)).await?;
-        flags.take_variables_from(variables.as_ref().map(|_| layout.shown(&self.variables)));
-        let copy = variables.as_deref().unwrap_or_default();
-        let env_with = |options: &[String]| env_file(&flags.command, !has_image, options, &own_lines, copy);
-        let (mut env, old) = (env_with(&flags.options()), layout.read(&self.env)?.unwrap_or_default());
-        // A flag that applies by default may be given, missing or in another place, which must not count as a change.
-        let effective = |text: &str| RunFlags::of_file(self.name, text).map(RunFlags::without_implied);
-        if effective(&old) == effective(&env) {
-            env = env_with(&words_of(&old, "OPTIONS"));
+        if self.layout.is_system && !flags.has("image") && self.name.len() > SANDBOXED_NAME_BYTES_MAX {
+            let hint = format!("use up to {SANDBOXED_NAME_BYTES_MAX} characters");
+            return Err(CliError::Usage {
+                what: "the service's name is too long for systemd".to_owned(),
+                hint,
+            });
         }
-        if !other.flags.is_empty() {
-            env = with_other_flags(&env, &serde_json::to_string(&other).expect("the flags are valid JSON"));
+        if flags.has("version") && !flags.has("follow") {
+            session.log(
+            "warning: with a fixed port, `registryctl deploy` cannot replace this service; see --stop-first",
+        );
         }
-        let env = setup.map(|setup| with_digests(&env, &setup)).unwrap_or(env);
-        Ok(Files {
-            shares_host: given.share_host,
-            grants: &given.grant,
-            waivers: given.waivers.given(),
-            env,
-            host: self.host_for(&run.instance).await,
-            flags,
-            variables,
-            variable_changes,
-            sandbox,
-        })
+        if !flags.has("image")
+            && flags.values("state-dir").any(|path| !path.starts_with("/var/lib/flux-run/"))
+        {
+            session.log("warning: --state-dir has no effect unless the unit's ReadWritePaths= has it; `install` needs no --state-dir");
+        }
+        if !given.unset_env.iter().all(|name| dotenv::is_name(name)) {
+            let hint = "give one name in each flag, without a value".to_owned();
+            return Err(CliError::Usage { what: "--unset-env has an invalid name".to_owned(), hint });
+        }
+        Ok(flags)
     }
 
     /// Once a token has been requested, `kept_token` has the hash of the one to keep after a failure, or is empty.
@@ -351,12 +301,14 @@ impl Service<'_> {
             self.end_placement(session, &host).await?;
         }
         (*kept_token, changes.are_kept) = (None, true);
-        if self.seed()?.is_none() {
+        if self.seed()?.is_none() && !files.is_of_site {
             Box::pin(routes.mention_others(session)).await;
         }
         if self.layout.is_system {
             routes.add(session).await?;
-            if let Some(current) = self.other_version(session, flags).await {
+            if !files.is_of_site
+                && let Some(current) = self.other_version(session, flags).await
+            {
                 session.log(&format!("{} runs {current}, the version of its last deploy", self.name));
             }
             self.mention_pause(session).await;
@@ -370,7 +322,9 @@ impl Service<'_> {
             ));
         }
         changes.remove(&self.marker)?;
-        if let UnitStatus::NotReady(reason) = self.status().await {
+        if !files.awaits_deploy
+            && let UnitStatus::NotReady(reason) = self.status().await
+        {
             return Err(CliError::TimedOut {
                 what: format!("{} is installed and keeps trying, but is not ready: {reason}", self.name),
                 hint: "check that this host has the service's address, that the registry is available, and that every \

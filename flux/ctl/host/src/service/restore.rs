@@ -159,9 +159,7 @@ impl Service<'_> {
         command: &[String],
     ) -> Result<(), CliError> {
         let (layout, user) = (self.layout, self.account(&self.user_name().await?).await?);
-        if layout.has(&self.variables) {
-            changes.restrict(&self.variables, Some(&user))?;
-        }
+        self.restrict_variables(changes, &user)?;
         let drop_in = layout.read(&format!("{}/{SANDBOX_DROP_IN}", self.drop_ins))?.unwrap_or_default();
         let (mut paths, mut subject) = (Writable::all_in(&drop_in), Subject::user(user.uid.as_raw()));
         // The ids follow the name, as those of files do with tar and rsync.

@@ -9,6 +9,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use flux_session::CliError;
 use flux_supervisor::{Run, parse_run};
 
+use crate::remote::installed::{Flag, VersionSettings, flag_words, is_of_version, values};
 use crate::system::unit_syntax::{assignments, words};
 
 /// The flags that name a path. The unit has another working directory.
@@ -26,9 +27,6 @@ const RESTART_HELP: &str = "Whether the supervisor starts the program again afte
 
 const PORT_HELP: &str = "The port that the program listens on, `auto` to pick a free one for each copy, or `none` for a \
     worker [default: that of --url, otherwise auto]";
-
-/// A flag without its dashes, and its value if it takes one.
-pub(super) type Flag = (String, Option<String>);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct RunFlags {
@@ -83,14 +81,22 @@ impl FromArgMatches for RunFlags {
 impl RunFlags {
     /// Reads the flags in the text of `NAME.env`. They get the order that a command line gets.
     pub(super) fn of_file(service: &str, text: &str) -> Option<RunFlags> {
-        let arguments = [
-            vec![service.to_owned()],
-            words_of(text, "OPTIONS"),
-            vec!["--".to_owned()],
-            words_of(text, "COMMAND"),
-        ];
+        RunFlags::of_words(service, words_of(text, "OPTIONS"), words_of(text, "COMMAND"))
+    }
+
+    fn of_words(service: &str, options: Vec<String>, command: Vec<String>) -> Option<RunFlags> {
+        let arguments = [vec![service.to_owned()], options, vec!["--".to_owned()], command];
         let command = RunFlags::augment_args(Command::new("install").no_binary_name(true));
         RunFlags::from_arg_matches(&command.try_get_matches_from(arguments.concat()).ok()?).ok()
+    }
+
+    /// Returns these flags for a version that has `settings`, or `None` if the two contradict each other.
+    pub(super) fn with(&self, settings: &VersionSettings) -> Option<RunFlags> {
+        let shared = self.flags.iter().filter(|flag| !is_of_version(flag));
+        let options = shared.chain(&settings.flags).flat_map(flag_words).collect();
+        let flags = RunFlags::of_words(&self.service, options, settings.command.clone())?;
+        // Only the unit of an image runs as root.
+        (flags.has("image") == self.has("image") && flags.check().is_ok()).then_some(flags)
     }
 
     /// Returns each flag with its value.
@@ -126,7 +132,7 @@ impl RunFlags {
     }
 
     pub(super) fn values<'a>(&'a self, flag: &'a str) -> impl Iterator<Item = &'a str> {
-        self.flags.iter().filter(move |(own, _)| own == flag).filter_map(|(_, value)| value.as_deref())
+        values(&self.flags, flag)
     }
 
     /// Adds the defaults of `install`, and makes paths absolute. A service that `has_followed` needs no first version.
@@ -212,15 +218,6 @@ impl RunFlags {
     /// Returns whether a new copy can take the place of a running one.
     pub(super) fn is_replaceable(&self) -> bool {
         parse(&self.service, &self.options(), &self.command, "").is_ok_and(|run| run.is_replaceable())
-    }
-}
-
-/// Returns a flag as a command line has it.
-pub(super) fn flag_words((flag, value): &Flag) -> Vec<String> {
-    match value {
-        None => vec![format!("--{flag}")],
-        Some(value) if value.is_empty() || value.starts_with('-') => vec![format!("--{flag}={value}")],
-        Some(value) => vec![format!("--{flag}"), value.clone()],
     }
 }
 

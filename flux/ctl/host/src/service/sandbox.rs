@@ -10,9 +10,9 @@ use nix::unistd::{Group, User};
 
 use super::account::find_user;
 use super::acl::Subject;
-use super::run_flags::Flag;
 use super::writable::Writable;
 use crate::config::service_files::IMAGE_DROP_IN;
+use crate::remote::installed::Flag;
 
 /// The least `--memory`. A smaller one lacks its unit, or leaves no room beside the supervisor.
 const MEMORY_BYTES_MIN: u64 = 16 << 20;

@@ -7,7 +7,7 @@ use flux_supervisor::{Responses, UnitStatus};
 use tokio::time::sleep;
 
 use super::Service;
-use super::unit::Files;
+use super::files::Files;
 
 impl Service<'_> {
     /// Notes how a copy on `host` responds, before the unit stops.

@@ -134,6 +134,9 @@ impl Service<'_> {
         {
             changes.remove(path)?;
         }
+        for path in self.stored_kept_files()?.keys() {
+            changes.remove(path)?;
+        }
         // The environment file goes last, because it is what a repetition looks for.
         match deletes_variables || own_lines.trim().is_empty() {
             true => changes.remove(&self.env)?,

@@ -7,10 +7,11 @@ use flux_plan::Waiver;
 use flux_session::host::layout;
 use flux_session::{CliError, Session};
 use flux_supervisor::{UnitStatus, waive};
+use nix::unistd::User;
 
 use super::account::{Supervisor, find_user};
-use super::sandbox::{DROP_INS, MEMORY_DROP_IN, SANDBOX_DROP_IN, Sandbox};
-use super::variables::VariableChanges;
+use super::files::Files;
+use super::sandbox::{DROP_INS, MEMORY_DROP_IN, SANDBOX_DROP_IN};
 use super::{Service, hints, interruptible};
 use crate::config::service_files::{follows, normalised};
 use crate::servers::running;
@@ -18,31 +19,6 @@ use crate::servers::start;
 use crate::service::run_flags::RunFlags;
 use crate::system::changes::Changes;
 use crate::system::{journal, units};
-
-/// What a service is to run from.
-pub(super) struct Files<'a> {
-    pub flags: RunFlags,
-    /// The token's grants from `--grant`.
-    pub grants: &'a [String],
-    /// The text of `NAME.env`.
-    pub env: String,
-    /// The text of the copy of the variables.
-    pub variables: Option<String>,
-    pub variable_changes: VariableChanges,
-    pub sandbox: Sandbox<'a>,
-    /// The name under which the supervisor will report.
-    pub host: Option<String>,
-    pub waivers: Vec<Waiver>,
-    /// `--share-host`.
-    pub shares_host: bool,
-}
-
-impl Files<'_> {
-    /// Returns whether files outside the state directory must name the user's id.
-    fn needs_account(&self) -> bool {
-        self.variables.is_some() || !self.sandbox.writable.is_empty() || self.sandbox.own_user.is_some()
-    }
-}
 
 impl Service<'_> {
     /// Makes the unit run from `files` and `token`. Returns false if it already did.
@@ -65,9 +41,10 @@ impl Service<'_> {
             Some(running) => !self.is_current(session, &running, files.grants).await?,
             None => has_new_token,
         };
+        let needs_retry = Box::pin(self.needs_retry(files)).await;
         let verb = match self.verb_for(files, supervisor.as_ref())? {
             _ if needs_token || has_new_host => Some("restart"),
-            None if has_new_token || self.status().await.has_failed() => Some("reload"),
+            None if has_new_token || needs_retry => Some("reload"),
             verb => verb,
         };
         let can_reload = match verb {
@@ -76,13 +53,17 @@ impl Service<'_> {
         };
         let verb = verb.map(|verb| if can_reload { verb } else { "restart" });
         let (was_installed, restarts) = (self.layout.has(&self.token), verb == Some("restart"));
-        let replaces = verb.is_some() && is_running && !files.flags.check()?.is_worker();
+        let keeps_copies = verb == Some("reload") && files.keeps_copies && !has_new_token && !needs_retry;
+        let replaces = verb.is_some() && is_running && !keeps_copies && !files.flags.check()?.is_worker();
         if replaces && !files.waivers.contains(&Waiver::LostBalancers) {
             Box::pin(self.require_balancer(session)).await?;
         }
-        if let Some(supervisor) = supervisor.as_ref().filter(|_| replaces && !restarts) {
-            waive(supervisor.pid.as_raw().cast_unsigned(), &files.waivers).await;
-        }
+        let waivers = match (keeps_copies, replaces && !restarts) {
+            (true, _) => &[Waiver::OldCopies][..],
+            (false, true) => &files.waivers,
+            (false, false) => &[],
+        };
+        let pid = supervisor.as_ref().map(|supervisor| supervisor.pid.as_raw().cast_unsigned());
         let needs_trial = is_running && restarts;
         let old_responses = match needs_trial {
             true => Box::pin(self.measure(session, self.host().await.as_deref())).await,
@@ -122,6 +103,9 @@ impl Service<'_> {
         }
         let (since, starts_anew) = (SystemTime::now(), restarts || !is_running);
         let start = Box::pin(async {
+            if let Some(pid) = pid {
+                waive(pid, waivers).await;
+            }
             self.start(session, changes, verb.filter(|_| is_running), starts_anew).await?;
             if needs_trial {
                 self.try_copies(session, files, old_responses.as_ref()).await?;
@@ -155,6 +139,11 @@ impl Service<'_> {
             session.log(&format!("hint: {hint}"));
         }
         Err(CliError::Exit(code))
+    }
+
+    /// Returns whether the program has failed, and no deploy is about to replace it.
+    pub(super) async fn needs_retry(&self, files: &Files<'_>) -> bool {
+        !files.awaits_deploy && self.status().await.has_failed()
     }
 
     /// Fails if no balancer is connected that could use the new copies.
@@ -200,7 +189,8 @@ impl Service<'_> {
         let is_changed = interrupted.is_some()
             || !new_drop_ins.is_empty()
             || normalised(&old_env) != normalised(&files.env)
-            || self.layout.read(&self.variables)? != files.variables;
+            || self.layout.read(&self.variables)? != files.variables
+            || self.stored_kept_files()? != files.kept_files;
         Ok(restarts.then_some("restart").or(is_changed.then_some("reload")))
     }
 
@@ -217,15 +207,21 @@ impl Service<'_> {
         // The unit must start with these variables, even if they have failed before. Most services have no such file.
         let _ = std::fs::remove_file(self.layout.path(&self.trial_variables()));
         changes.write(&self.token, &format!("{token}\n"), 0o600, None)?;
-        if let Some(text) = &files.variables {
+        let latest = files.variables.as_ref().map(|text| (&self.variables, text));
+        for (path, text) in files.kept_files.iter().chain(latest) {
             changes.directory(layout::VARIABLES, 0o711, None, None)?;
             // A deploy may read the file at any moment, so it keeps its owner.
-            match self.layout.has(&self.variables) {
-                true => changes.edit(&self.variables, text)?,
-                false => changes.write(&self.variables, text, 0o600, None)?,
+            match self.layout.has(path) {
+                true => changes.edit(path, text)?,
+                false => changes.write(path, text, 0o600, None)?,
             };
         }
         changes.write(&self.env, &files.env, 0o600, None)?;
+        let unused =
+            self.stored_kept_files()?.into_keys().filter(|path| !files.kept_files.contains_key(path));
+        for path in unused.chain(latest.is_none().then(|| self.variables.clone())) {
+            changes.remove(&path)?;
+        }
         self.write_drop_ins(changes, &files.sandbox.drop_ins())
     }
 
@@ -260,11 +256,18 @@ impl Service<'_> {
             return Ok(());
         }
         let user = self.account(&name).await?;
-        if files.variables.is_some() {
-            changes.restrict(&self.variables, Some(&user))?;
-        }
+        self.restrict_variables(changes, &user)?;
         Box::pin(self.warn_of_sharing(session, files, &name)).await;
         files.sandbox.grant(session, &user)
+    }
+
+    /// Makes the variables of every version readable only by `user`.
+    pub(super) fn restrict_variables(&self, changes: &mut Changes<'_>, user: &User) -> Result<(), CliError> {
+        let latest = self.layout.has(&self.variables).then(|| self.variables.clone());
+        self.stored_kept_files()?
+            .into_keys()
+            .chain(latest)
+            .try_for_each(|path| changes.restrict(&path, Some(user)))
     }
 
     /// Warns of each service that has one of the writable paths, and another user than `user`.

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 
 use flux_session::files::dotenv::{self, ByName, Variable};
+use flux_session::host::layout::Layout;
 use flux_session::{CliError, Session};
 use flux_supervisor::Variables;
 
@@ -39,20 +40,39 @@ impl VariableChanges {
     }
 }
 
+/// Reads a copy of variables, which may be missing.
+pub(super) fn read_variables(layout: &Layout, file: &str) -> Result<ByName, CliError> {
+    let path = layout.path(file);
+    match dotenv::read(&path, &ByName::new()) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(ByName::new()),
+        read => read.map_err(|error| CliError::Usage {
+            what: format!("cannot use {}: {error}", path.display()),
+            hint: "correct or delete that file".to_owned(),
+        }),
+    }
+}
+
+pub(super) fn variables_text(variables: &ByName) -> String {
+    variables.values().fold(HEADER.to_owned(), |text, variable| text + &variable.line())
+}
+
 impl Service<'_> {
     /// Returns the variables after this command, and the text of the copy if there is to be one. A variable is deleted
-    /// only if `unset` names it, or if the file that it came from is given again without it.
+    /// only if `unset` names it, or if the file that it came from is given again without it. `present` is the copy that
+    /// the running version has.
     pub(super) fn next_variables(
         &self,
         session: &Session<'_>,
+        present: &str,
         given: Variables,
         unset: &[String],
     ) -> Result<(Variables, Option<String>, VariableChanges), CliError> {
-        let (path, all) = (self.layout.path(&self.variables), self.stored_variables()?);
+        let (path, mut all) = (self.layout.path(present), Variables::default());
+        all.by_name = read_variables(self.layout, present)?;
         let mut changes = VariableChanges::default();
         if given.by_name.is_empty() && given.sources.is_empty() && unset.is_empty() {
             changes.kept = all.by_name.keys().cloned().collect();
-            return Ok((all, self.layout.read(&self.variables)?, changes));
+            return Ok((all, self.layout.read(present)?, changes));
         }
         for new in given.by_name.values().filter(|new| !unset.contains(&new.name)) {
             match all.by_name.get(&new.name) {
@@ -99,22 +119,8 @@ impl Service<'_> {
             }
         }
         all.extend(kept);
-        let text = all.by_name.values().fold(HEADER.to_owned(), |text, variable| text + &variable.line());
+        let text = variables_text(&all.by_name);
         Ok((all, Some(text), changes))
-    }
-
-    pub(super) fn stored_variables(&self) -> Result<Variables, CliError> {
-        let path = self.layout.path(&self.variables);
-        let stored = match dotenv::read(&path, &ByName::new()) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => ByName::new(),
-            read => read.map_err(|error| CliError::Usage {
-                what: format!("cannot use {}: {error}", path.display()),
-                hint: "correct or delete that file".to_owned(),
-            })?,
-        };
-        let mut all = Variables::default();
-        all.extend(stored.into_values());
-        Ok(all)
     }
 
     /// Returns the file that the supervisor has while edited variables have not served.

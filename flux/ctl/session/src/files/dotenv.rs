@@ -29,6 +29,7 @@ pub const TOTAL_BYTES_MAX: usize = 1 << 20;
 /// Linux's limit for one `NAME=VALUE`, without its final NUL.
 const VARIABLE_BYTES_MAX: usize = (128 << 10) - 1;
 
+const INVALID_NAME: &str = "has an invalid name; use letters, digits and `_`, and do not start with a digit";
 const TOO_LONG: &str = "exceeds the limit of 128 KiB for one variable; give the program a file instead";
 
 /// Variables by their names.
@@ -84,6 +85,19 @@ impl Variable {
                 format!("--env number {number} is neither NAME=VALUE nor the name of an exported variable")
             })?;
         Ok(Variable { name: name.to_owned(), value, ..Variable::default() })
+    }
+
+    /// Reads `text` like a value without quotes in a file, which may refer to the `earlier` variables. The error is a clause
+    /// about the variable.
+    pub fn of_text(name: &str, text: &str, earlier: &ByName) -> Result<Variable, &'static str> {
+        if !is_name(name) {
+            return Err(INVALID_NAME);
+        }
+        let mut written = Variable { name: name.to_owned(), ..Variable::default() };
+        let is_defined =
+            |other: &str| other == name || earlier.contains_key(other) || may_be_set_by_flux(other);
+        push_unquoted(text, &mut written, &is_defined);
+        written.expanded(|name| earlier.get(name).filter(|_| !COPY_VARIABLES.contains(&name)))
     }
 
     /// Returns the references that are not expanded yet.
@@ -219,7 +233,7 @@ fn take_variable(
     let name = name.strip_prefix("export").filter(|it| it.starts_with(is_blank)).unwrap_or(name);
     let name = name.trim_start_matches(is_blank);
     if !is_name(name) {
-        return Err("has an invalid name; use letters, digits and `_`, and do not start with a digit");
+        return Err(INVALID_NAME);
     }
     let is_defined = &|other: &str| other == name || is_defined(other) || may_be_set_by_flux(other);
     let written = start[left.len() + 1..].trim_start_matches(is_blank);

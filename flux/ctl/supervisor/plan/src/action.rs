@@ -148,6 +148,8 @@ pub enum Waiver {
     LostBalancers,
     /// The new copy responds with 400 to 499 to a page that the old one serves.
     StatusChange,
+    /// The copies keep running, because the new flags differ only for other versions.
+    OldCopies,
 }
 
 /// How a new copy is compared with an old one.

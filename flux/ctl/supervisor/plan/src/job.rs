@@ -125,6 +125,16 @@ impl Plan {
         release
     }
 
+    /// Takes `settings` without a replacement if the reload has [`Waiver::OldCopies`], and returns whether it did.
+    pub fn reload_in_place(&mut self, settings: &Settings) -> bool {
+        let keeps_copies = self.waivers.contains(&Waiver::OldCopies);
+        if keeps_copies {
+            self.waivers.clear();
+            self.settings = settings.clone();
+        }
+        keeps_copies
+    }
+
     /// Sets what the next reload tolerates.
     pub fn set_waivers(&mut self, waivers: Vec<Waiver>) {
         self.waivers = waivers;

@@ -248,6 +248,16 @@ fn reload_waits_for_a_deploy_and_is_undone_if_it_fails() {
 }
 
 #[test]
+fn reload_for_other_versions_keeps_the_copies_once() {
+    let (mut host, next) = (Host::serving(|_| {}), settings(|it| it.profile.before_deploy = true));
+    assert!(!host.plan.reload_in_place(&next));
+    host.plan.set_waivers(vec![Waiver::OldCopies]);
+    assert!(host.plan.reload_in_place(&next) && host.plan.profile().before_deploy);
+    assert_eq!([host.act(), host.states()], ["", "v1 Ready"]);
+    assert!(!host.plan.reload_in_place(&next));
+}
+
+#[test]
 fn one_copy_starts_first_and_the_old_ones_stop_when_all_are_ready() {
     let mut host = Host::serving(|_| {});
     host.plan.reload(settings(|it| it.profile.copies = 3), "v1");

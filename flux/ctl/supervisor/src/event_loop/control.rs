@@ -33,8 +33,11 @@ use crate::system::sys;
 const HANDOVER: &str = "handover";
 
 /// Each asks the supervisor to tolerate something in its next reload.
-const WAIVERS: [(Waiver, &str); 2] =
-    [(Waiver::LostBalancers, "ignore-lost-balancers"), (Waiver::StatusChange, "allow-status-change")];
+const WAIVERS: [(Waiver, &str); 3] = [
+    (Waiver::LostBalancers, "ignore-lost-balancers"),
+    (Waiver::StatusChange, "allow-status-change"),
+    (Waiver::OldCopies, "keep-copies"),
+];
 
 /// The largest message. JSON needs up to four bytes for each byte of an environment.
 const MESSAGE_BYTES_MAX: u64 = 8 << 20;

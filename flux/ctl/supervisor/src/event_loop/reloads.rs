@@ -70,6 +70,14 @@ impl Supervisor<'_, '_> {
         let mut settings =
             next.flags.settings(&self.remembered.borrow().version, self.plan.profile().installed);
         settings.profile.stop_first |= !next.flags.overlap && self.releases.values().any(Loaded::has_volumes);
+        if self.plan.reload_in_place(&settings) {
+            self.launch = next;
+            self.supervision.set_profile(settings.profile);
+            return Reload::Ended(
+                reply,
+                Ok("the copies keep running, because their settings are the same".to_owned()),
+            );
+        }
         let given = &next.flags.instance.version;
         let is_unrecorded = self.assignment.as_ref().is_some_and(|it| it.version.is_empty());
         let is_new = is_unrecorded && !given.is_empty() && *given != self.launch.flags.instance.version;

@@ -30,6 +30,7 @@ use crate::process::grace;
 use crate::process::stop::Stop;
 use crate::process::terminal;
 use crate::settings::grace::Grace;
+use crate::settings::launch::KEPT_VARIABLE;
 use crate::settings::prepare;
 use crate::state::inheritance;
 use crate::system::processes::{self, Process};
@@ -47,7 +48,8 @@ const SYSTEMD_VARIABLES: [&str; 7] = [
 ];
 
 /// What the packaged unit tells the supervisor.
-const UNIT_VARIABLES: [&str; 4] = ["FLUX_RESTART", "FLUX_INSTALLED", prepare::SOCKET_VARIABLE, VARIABLE];
+const UNIT_VARIABLES: [&str; 5] =
+    ["FLUX_RESTART", "FLUX_INSTALLED", prepare::SOCKET_VARIABLE, VARIABLE, KEPT_VARIABLE];
 
 /// The pause between two looks at the remaining processes during a stop. It grows to ten times this.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -12,6 +12,7 @@ use std::{fs, io};
 use flux_client::check_version;
 use flux_input::file::{self, Streams};
 use flux_session::CliError;
+use flux_session::registry::digests;
 use nix::unistd::Pid;
 
 use crate::parse_run;
@@ -26,6 +27,18 @@ pub(crate) struct Edits(pub Rc<RefCell<Option<(Environment, Environment)>>>);
 
 /// The variable that tells a followed program or a container its version.
 pub(crate) const VERSION_VARIABLE: &str = "FLUX_VERSION";
+
+/// The unit's variable with a [`KeptLaunch`] for each version that has settings of its own, as a JSON object.
+pub const KEPT_VARIABLE: &str = "FLUX_KEPT_VERSIONS";
+
+/// What one version runs with instead of the supervisor's own command line.
+#[derive(serde::Serialize, serde::Deserialize)]
+pub struct KeptLaunch {
+    /// What follows `registryctl run`.
+    pub arguments: Vec<String>,
+    /// The value of [`digests::VARIABLE`].
+    pub digests: Option<String>,
+}
 
 /// A command line of `run`, with the directory and the environment in which it was given.
 #[derive(Clone)]
@@ -113,11 +126,26 @@ impl Launch {
     /// checked here, whoever has checked it before.
     pub fn at(&self, version: &str, supervisor_id: &str) -> Result<Launch, CliError> {
         check_version(version).map_err(|flaw| CliError::Other(format!("invalid version: {flaw}")))?;
-        let mut flags = self.flags.clone();
+        let mut launch = Launch { supervisor_id: Some(supervisor_id.to_owned()), ..self.clone() };
+        if let Some(KeptLaunch { arguments, digests }) = self.kept_for(version)? {
+            let arguments = Vec::from_iter(arguments.into_iter().map(OsString::from));
+            launch.flags = parse_flags(&arguments)?;
+            launch.arguments = Some(arguments);
+            launch.environment.retain(|(name, _)| name != digests::VARIABLE);
+            launch.environment.extend(digests.map(|value| (digests::VARIABLE.into(), value.into())));
+        }
+        let flags = &mut launch.flags;
         version.clone_into(&mut flags.instance.version);
         flags.command.iter_mut().for_each(|word| *word = with_version(word, version));
-        flags.directory = flags.directory.map(|name| with_version(name.as_os_str(), version).into());
-        Ok(Launch { flags, supervisor_id: Some(supervisor_id.to_owned()), ..self.clone() })
+        flags.directory = flags.directory.take().map(|name| with_version(name.as_os_str(), version).into());
+        Ok(launch)
+    }
+
+    fn kept_for(&self, version: &str) -> Result<Option<KeptLaunch>, CliError> {
+        let Some(json) = self.variable(KEPT_VARIABLE) else { return Ok(None) };
+        let mut all: BTreeMap<String, KeptLaunch> = serde_json::from_slice(json.as_bytes())
+            .map_err(|error| CliError::Other(format!("invalid {KEPT_VARIABLE}: {error}; repeat `apply`")))?;
+        Ok(all.remove(version))
     }
 
     pub fn variable(&self, name: &str) -> Option<&OsStr> {

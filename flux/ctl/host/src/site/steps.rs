@@ -1,0 +1,298 @@
+//! Carries out a plan. Each step is a command that can be repeated, so a later `apply` continues after any of them.
+
+use flux_client::{DeployOptions, LockGuard};
+use flux_commands::service::declared::Declared;
+use flux_session::{CliError, Session};
+use futures_util::FutureExt;
+
+use super::apply::Apply;
+use super::cluster::{Cluster, Host, LABEL_PREFIX};
+use super::plan::{Install, Plan, Removal, ServicePlan};
+use super::service::install_words;
+use crate::balancer_settings::Difference;
+use crate::remote::archive::Packed;
+use crate::remote::protocol::{FromSite, Holding, Place, Request, Sent};
+use crate::remote::ssh::{self, Scope};
+use crate::remote::{originals, upload};
+use crate::system::failpoint;
+
+pub(super) struct Steps<'a> {
+    pub flags: &'a Apply,
+    pub cluster: &'a mut Cluster,
+    pub lock: &'a LockGuard,
+}
+
+impl Steps<'_> {
+    pub async fn run(&mut self, session: &mut Session<'_>, mut plan: Plan<'_>) -> Result<(), CliError> {
+        let request = Request::ApplyBalancer(plan.balancers.settings);
+        for (position, changes) in plan.balancers.hosts {
+            self.begin("apply-balancer")?;
+            let Host { record, connection, .. } = &mut self.cluster.hosts[position];
+            if changes {
+                session.log(&format!("balancers: changing the settings on {}", record.name));
+            }
+            connection.ask::<Difference>(session, &request).await?;
+        }
+        for position in 0..plan.services.len() {
+            if let Err(error) = Box::pin(self.change_service(session, &mut plan.services[position])).await {
+                let later = plan.services[position + 1..].iter().map(|plan| plan.service.name.as_str());
+                let later = Vec::from_iter(later).join(", ");
+                let rest = if later.is_empty() { later } else { format!(", and has not touched {later}") };
+                session.log(&format!("apply has stopped at {}{rest}", plan.services[position].service.name));
+                return Err(error);
+            }
+        }
+        for removal in &plan.removals {
+            Box::pin(self.remove(session, removal)).await?;
+        }
+        Ok(())
+    }
+
+    /// Precedes each change.
+    fn begin(&self, step: &str) -> Result<(), CliError> {
+        failpoint::reach(step);
+        match self.lock.lost().now_or_never() {
+            None => Ok(()),
+            Some(error) => Err(CliError::TimedOut {
+                what: format!("lost the lock that keeps another `apply` out: {error}"),
+                hint: "repeat the command, which skips what is done".to_owned(),
+            }),
+        }
+    }
+
+    async fn change_service(
+        &mut self,
+        session: &mut Session<'_>,
+        plan: &mut ServicePlan<'_>,
+    ) -> Result<(), CliError> {
+        let (service, name) = (plan.service, plan.service.name.as_str());
+        Box::pin(self.send_releases(session, plan)).await?;
+        if plan.is_new {
+            Box::pin(self.introduce(session, plan)).await?;
+        }
+        let due = Vec::from_iter(plan.installs.iter().filter(|install| install.is_due));
+        if !due.is_empty() {
+            originals::remember(session, name, &service.env_files, false).await;
+        }
+        for (done, install) in due.iter().enumerate() {
+            if let Err(error) = Box::pin(self.install(session, name, install)).await {
+                let undone = match (plan.is_new, done) {
+                    (true, 0) => Box::pin(self.withdraw(session, name)).await,
+                    _ => Box::pin(self.restore(session, name, &due[..done])).await,
+                };
+                return Err(after_undo(session, error, undone));
+            }
+        }
+        if let Some(version) = plan.version.as_ref().filter(|_| plan.deploys) {
+            self.begin("apply-deploy")?;
+            match Box::pin(flux_commands::run(session, &self.flags.deploy_command(name, version)?)).await {
+                Ok(()) => {}
+                // A deploy that goes on without this command needs the settings of its version.
+                Err(error @ (CliError::Exit(flux_commands::ROLLED_BACK) | CliError::Refused { .. })) => {
+                    let undone = Box::pin(self.restore(session, name, &due)).await;
+                    return Err(after_undo(session, error, undone));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        if !due.is_empty() {
+            originals::remember(session, name, &service.env_files, true).await;
+        }
+        if let Some(update) = plan.update.as_ref().filter(|_| !plan.is_new) {
+            self.begin("apply-routes")?;
+            session.log(&format!("{name}: changing its routes and settings"));
+            update.store(session).await?;
+        }
+        for position in &plan.uninstalls {
+            Box::pin(self.uninstall(session, name, *position)).await?;
+        }
+        Ok(())
+    }
+
+    /// Gives the registry what the first copy of a service needs. Its health check takes the host name from a route.
+    async fn introduce(&self, session: &mut Session<'_>, plan: &ServicePlan<'_>) -> Result<(), CliError> {
+        let name = &plan.service.name;
+        self.begin("apply-label")?;
+        let stored = session.client.keys().put(&format!("{LABEL_PREFIX}{name}"), "").await;
+        stored.map_err(|error| {
+            CliError::call(format!("cannot record that `apply` has created {name}"), error)
+        })?;
+        // A service that was removed would otherwise start with the version that it had last.
+        let recorded = self.cluster.recorded_version(name);
+        if let Some(version) =
+            plan.version.as_deref().filter(|version| recorded.is_some_and(|old| old != *version))
+        {
+            let recorded = Box::pin(session.client.deploy(name, version, DeployOptions::default())).await;
+            recorded.map_err(|error| CliError::call(format!("cannot record {version} for {name}"), error))?;
+        }
+        if let Some(update) = &plan.update {
+            self.begin("apply-routes")?;
+            update.store(session).await?;
+        }
+        Ok(())
+    }
+
+    /// Takes back what [`Steps::introduce`] has stored for a service that did not start.
+    async fn withdraw(&self, session: &mut Session<'_>, name: &str) -> Result<(), CliError> {
+        let earlier = Declared::of(name, &self.cluster.settings_of(name), &self.cluster.routes_of(name));
+        let failed = |error| CliError::call(format!("cannot read {name}"), error);
+        let settings = Box::pin(session.client.service_settings(name))
+            .await
+            .map_err(failed)?
+            .value
+            .services
+            .remove(name);
+        let routes = Box::pin(session.client.routes(Some(name))).await.map_err(failed)?.value.routes;
+        let stored = Vec::from_iter(routes.iter().filter(|route| !route.definition.is_empty()));
+        if let Some(update) =
+            Box::pin(earlier.review(session, &settings.unwrap_or_default(), &stored, false)).await?
+        {
+            update.store(session).await?;
+        }
+        self.remove_label(session, name).await
+    }
+
+    /// Gives the hosts of `installs` the settings that they had. A host that lacked the service keeps it.
+    async fn restore(
+        &self,
+        session: &mut Session<'_>,
+        name: &str,
+        installs: &[&Install],
+    ) -> Result<(), CliError> {
+        let running = self.cluster.running_version(name).unwrap_or_default();
+        for install in installs {
+            let host = &self.cluster.hosts[install.host];
+            let Some(old) = host.services.get(name) else { continue };
+            session.log(&format!("{name}: restoring the previous settings on {}", host.record.name));
+            let sent = Sent {
+                variables: old.latest.variables.values().cloned().collect(),
+                digest_key: install.sent.digest_key.clone(),
+                site: Some(FromSite { running: running.to_owned(), kept: old.kept.clone() }),
+                ..Sent::default()
+            };
+            let words = install_words(name, old.shared.iter().chain(&old.latest.flags), &old.latest.command);
+            Box::pin(run_on(session, host, words, sent)).await?;
+        }
+        Ok(())
+    }
+
+    async fn install(&self, session: &Session<'_>, name: &str, install: &Install) -> Result<(), CliError> {
+        self.begin("apply-install")?;
+        let (host, mut words) = (&self.cluster.hosts[install.host], install.words.clone());
+        session.log(&format!("{name}: applying its settings on {}", host.record.name));
+        words.splice(2..2, self.flags.waivers().map(str::to_owned));
+        run_on(session, host, words, install.sent.clone()).await
+    }
+
+    async fn uninstall(&self, session: &Session<'_>, name: &str, position: usize) -> Result<(), CliError> {
+        self.begin("apply-uninstall")?;
+        let host = &self.cluster.hosts[position];
+        session.log(&format!("{name}: uninstalling it on {}", host.record.name));
+        run_on(session, host, vec!["uninstall".to_owned(), name.to_owned()], Sent::default()).await
+    }
+
+    async fn remove(&self, session: &mut Session<'_>, removal: &Removal) -> Result<(), CliError> {
+        for position in &removal.hosts {
+            Box::pin(self.uninstall(session, &removal.name, *position)).await?;
+        }
+        // It stays internal and protected for as long as a copy runs.
+        if let Some(update) = &removal.update {
+            self.begin("apply-routes")?;
+            update.store(session).await?;
+        }
+        match removal.is_complete {
+            true => self.remove_label(session, &removal.name).await,
+            false => Ok(()),
+        }
+    }
+
+    async fn remove_label(&self, session: &Session<'_>, name: &str) -> Result<(), CliError> {
+        let deleted = session.client.keys().delete(&format!("{LABEL_PREFIX}{name}")).await;
+        deleted
+            .map(drop)
+            .map_err(|error| CliError::call(format!("cannot record that {name} is removed"), error))
+    }
+
+    async fn send_releases(
+        &mut self,
+        session: &Session<'_>,
+        plan: &mut ServicePlan<'_>,
+    ) -> Result<(), CliError> {
+        let mut needed = Vec::new();
+        for install in &plan.installs {
+            let lacking =
+                install.releases.iter().filter(|(_, version, holding)| plan.needs(version, holding));
+            needed.extend(lacking.map(|(place, version, _)| (version.clone(), install.host, place.clone())));
+        }
+        needed.sort_by(|one, other| one.0.cmp(&other.0));
+        for group in needed.chunk_by(|one, other| one.0 == other.0) {
+            let (version, mut fetched) = (&group[0].0, None);
+            if plan.packed_for(version).is_none() {
+                fetched = Box::pin(self.fetch(session, plan, version)).await?;
+            }
+            let is_wanted = plan.version.as_ref() == Some(version);
+            let name = &plan.service.name;
+            let Some(packed) = fetched.as_mut().or(plan.packed_for(version)) else {
+                match is_wanted {
+                    true => {
+                        return Err(CliError::NotFound {
+                            what: format!("no available host has the release {version} of {name}"),
+                            hint: "give its directory in `upload`, and its version in --version".to_owned(),
+                        });
+                    }
+                    false => continue,
+                }
+            };
+            for (_, position, place) in group {
+                self.begin("apply-release")?;
+                let connection = &mut self.cluster.hosts[*position].connection;
+                upload::store(session, connection, place.clone(), version, packed).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Copies a release from a host that has it for this service, or for the service that owns it.
+    async fn fetch(
+        &mut self,
+        session: &Session<'_>,
+        plan: &ServicePlan<'_>,
+        version: &str,
+    ) -> Result<Option<Packed>, CliError> {
+        let of_installs = plan.installs.iter().flat_map(|install| {
+            let held = install.releases.iter().filter(|(_, held, _)| held == version);
+            held.map(|(place, ..)| (install.host, place.clone()))
+        });
+        let names = plan.service.release_of.iter().chain([&plan.service.name]);
+        let of_services = names.flat_map(|name| {
+            (0..self.cluster.hosts.len()).map(|position| (position, Place::Service(name.clone())))
+        });
+        for (position, place) in Vec::from_iter(of_services.chain(of_installs)) {
+            let connection = &mut self.cluster.hosts[position].connection;
+            let request = Request::FindRelease { place: place.clone(), version: version.to_owned() };
+            if let Holding::Present(_) = connection.ask(session, &request).await? {
+                return upload::fetch(session, connection, place, version).await.map(Some);
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// Runs a command on a connection of its own, whose end undoes what it has not finished.
+async fn run_on(session: &Session<'_>, host: &Host, words: Vec<String>, sent: Sent) -> Result<(), CliError> {
+    let mut connection = Box::pin(ssh::connect(session, &host.record, Scope::Step)).await?;
+    connection.ask::<String>(session, &Request::Run { words, is_json: true, sent }).await?;
+    connection.close(session).await;
+    Ok(())
+}
+
+/// Returns the error of a step, and reports a failure to undo that step.
+fn after_undo(session: &Session<'_>, error: CliError, undone: Result<(), CliError>) -> CliError {
+    if let Err(second) = undone {
+        session.log_error(second);
+        session.log(
+            "warning: the previous settings are not back everywhere; `apply --dry-run` shows what differs",
+        );
+    }
+    error
+}
