@@ -44,6 +44,7 @@ fn file_is_applied_once_and_its_description_changes_nothing() {
                 "flux.yaml:12: api: it uses \"webb\", which is not an internal service",
             ),
             ("on: second", "port: 80, copies: 2", "flux.yaml:12: cannot use the service api"),
+            ("on: second", "internal: true, uses: api", "flux.yaml:12: api: second has no internal listener"),
             ("policy: office", "policy: home", "the policy \"home\" is not defined"),
             ("allow:", "alow:", "flux.yaml:2: "),
             ("web.env", "missing.env", "flux.yaml:9: web: cannot use missing.env"),
@@ -52,8 +53,17 @@ fn file_is_applied_once_and_its_description_changes_nothing() {
         }
         assert_eq!(state(&site), before);
 
+        // The balancer has the policy only after a restart, so it rejects the route, and the new service is taken back.
+        let outcome = apply(&site, &file, "").await;
+        assert_eq!(outcome.out, plan);
+        outcome.fails(6, "apply has stopped at web, and has not touched api");
+        assert!(!site.ctl("routes", &[]).await.ok().out.contains(SITE));
+        site.hosts[0].stop_last().await;
+        site.hosts[0].start_balancer();
+        let is_connected = async || site.ctl("doctor", &[]).await.out.contains("1 balancer connected");
+        eventually("the balancer is back", TIMEOUT, is_connected).await;
         let outcome = apply(&site, &file, "").await.ok();
-        assert!(outcome.out == plan && !outcome.err.contains("hunter2"), "{outcome:?}");
+        assert!(!outcome.err.contains("hunter2"), "{outcome:?}");
         site.hosts.iter_mut().for_each(|host| host.start_service());
         eventually("both copies are ready", TIMEOUT, async || {
             site.ctl("services", &[]).await.out.contains("2/2")
@@ -93,24 +103,24 @@ fn prune_removes_only_what_apply_has_created_and_nothing_uses() {
         site.ctl("install own --on all -- true", &[]).await.ok();
         let (db, web) = (
             "  db: { internal: true, command: 'true' }\n",
-            "  web: { uses: db, route: a.example.com, command: 'true' }\n",
+            "  web: { on: first, uses: db, route: a.example.com, command: 'true' }\n",
         );
         let is_installed = |host: usize, name: &str| {
             site.hosts[host].path(&format!("etc/flux/services/{name}.token")).exists()
         };
         apply(&site, &format!("services:\n{web}{db}"), "").await.ok();
 
-        let moved = format!("services:\n{db}{}", web.replace("uses", "on: first, uses"));
+        let moved = format!("services:\n{web}{}", db.replace("internal", "on: first, internal"));
         apply(&site, &moved, "").await.fails(2, "it runs on second, which `on` lacks");
         apply(&site, &moved, "--prune").await.ok();
-        assert!(is_installed(0, "web") && !is_installed(1, "web"));
-        let without_db = moved.replace(db, "");
+        assert!(is_installed(0, "db") && !is_installed(1, "db"));
+        let without_db = format!("services:\n{web}");
         apply(&site, &without_db, "--prune").await.fails(6, "--prune would remove db, which web uses");
 
         assert!(apply(&site, "services: {}", "").await.ok().err.contains("no longer has db, web"));
         assert!(is_installed(0, "web"));
         apply(&site, "services: {}", "--prune").await.ok();
-        assert!(!is_installed(0, "web") && !is_installed(1, "db") && is_installed(1, "own"));
+        assert!(!is_installed(0, "web") && !is_installed(0, "db") && is_installed(1, "own"));
         assert!(!site.ctl("routes", &[]).await.ok().out.contains("a.example.com"));
         assert_eq!(apply(&site, "services: {}", "--prune").await.ok().out, "nothing to change\n");
     });

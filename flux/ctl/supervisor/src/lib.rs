@@ -50,7 +50,7 @@ pub use self::event_loop::handover::{Refusal as HandoverRefusal, check as check_
 pub use self::event_loop::readiness::UnitStatus;
 pub use self::process::family::take_over_process;
 pub use self::process::firewall;
-pub use self::release::calls::make_internal;
+pub use self::release::calls::{make_internal, preview as preview_calls};
 use self::settings::flags::HELP;
 pub use self::settings::flags::Run;
 pub use self::settings::host_address::{

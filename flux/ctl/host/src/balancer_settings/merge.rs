@@ -93,8 +93,9 @@ impl Base {
                 _ if is_secret && !is_applied(&key, None) => continue,
                 "acme" => {
                     let mut acme = value.as_object().cloned().unwrap_or_default();
-                    acme.remove(SEALING_KEY_FILE);
-                    acme.into()
+                    // A file that had the keys of `init` would own them, and a later one without them would end HTTPS.
+                    acme.retain(|part, _| is_applied(&key, Some(part.clone())));
+                    if acme.is_empty() { Value::Null } else { acme.into() }
                 }
                 "routes" => items(&value).strip_prefix(&self.routes[..]).unwrap_or(items(&value)).into(),
                 "listeners" => {

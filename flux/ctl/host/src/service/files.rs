@@ -116,11 +116,19 @@ impl Service<'_> {
         let (new, unset) = Box::pin(self.given_variables(given, &run, &present)).await?;
         let (all, variables, variable_changes) = self.next_variables(session, &present, new, &unset)?;
         self.check_variables(session, &flags, &all)?;
-        Box::pin(flux_supervisor::preview(session, &run, &all, &layout.endpoints()?)).await?;
+        // `apply` checks the used services itself, and has shown the other warnings with its dry run.
+        if given.site().is_none() {
+            Box::pin(flux_supervisor::preview_calls(session, &run.uses)).await;
+        }
+        if given.site().is_none() || is_dry_run {
+            Box::pin(flux_supervisor::preview(session, &run, &all, &layout.endpoints()?)).await?;
+            hints::before_start(layout, &flags)
+                .iter()
+                .for_each(|text| session.log(&format!("warning: {text}")));
+        }
         if has_image {
             Box::pin(self.require_fitting_engine(&run)).await?;
         }
-        hints::before_start(layout, &flags).iter().for_each(|text| session.log(&format!("warning: {text}")));
         let mut sandbox =
             Sandbox::new(&given.sandbox, &layout.path(&self.state), has_image, layout.is_system)?;
         sandbox.own_user = self.user_to_declare().await;

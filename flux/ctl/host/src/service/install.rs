@@ -176,7 +176,11 @@ pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout, given: &Inst
     if given.dry_run {
         return Box::pin(service.dry_run(session, &files, &wanted, given.releases(layout))).await;
     }
-    files.variable_changes.log(session);
+    match files.is_of_site {
+        // `apply` has printed the difference.
+        true => changes.names_files = false,
+        false => files.variable_changes.log(session),
+    }
     // A closed terminal must not leave files that were never tried.
     let _hangups = layout.is_system.then(|| signal(SignalKind::hangup()));
     let mut kept_token = None;

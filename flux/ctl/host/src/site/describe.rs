@@ -129,8 +129,9 @@ fn describe(session: &Session<'_>, cluster: &Cluster, name: &str, installed: &In
         let is_plain = |text: &str| {
             StoredRoute::from_shorthand(name, text, &Shorthand::default()).is_ok_and(|it| it == *route)
         };
-        match is_plain(route.name()) {
-            true => add(&mut keys, "route", route.name().into()),
+        let address = route.name().trim_end_matches('/');
+        match is_plain(address) {
+            true => add(&mut keys, "route", address.into()),
             false => add(&mut keys, "routes", serde_json::from_str(route.json()).expect("a route is JSON")),
         }
     }

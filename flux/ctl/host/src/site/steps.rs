@@ -67,8 +67,11 @@ impl Steps<'_> {
     ) -> Result<(), CliError> {
         let (service, name) = (plan.service, plan.service.name.as_str());
         Box::pin(self.send_releases(session, plan)).await?;
-        if plan.is_new {
-            Box::pin(self.introduce(session, plan)).await?;
+        if plan.is_new
+            && let Err(error) = Box::pin(self.introduce(session, plan)).await
+        {
+            let undone = Box::pin(self.withdraw(session, name)).await;
+            return Err(after_undo(session, error, undone));
         }
         let due = Vec::from_iter(plan.installs.iter().filter(|install| install.is_due));
         if !due.is_empty() {
@@ -222,7 +225,16 @@ impl Steps<'_> {
         for install in &plan.installs {
             let lacking =
                 install.releases.iter().filter(|(_, version, holding)| plan.needs(version, holding));
-            needed.extend(lacking.map(|(place, version, _)| (version.clone(), install.host, place.clone())));
+            for (place, version, _) in lacking {
+                // The owner of a release may have brought it since the plan was made.
+                let request = Request::FindRelease { place: place.clone(), version: version.clone() };
+                if plan.needs(
+                    version,
+                    &self.cluster.hosts[install.host].connection.ask(session, &request).await?,
+                ) {
+                    needed.push((version.clone(), install.host, place.clone()));
+                }
+            }
         }
         needed.sort_by(|one, other| one.0.cmp(&other.0));
         for group in needed.chunk_by(|one, other| one.0 == other.0) {

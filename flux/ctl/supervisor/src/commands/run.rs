@@ -18,7 +18,6 @@ use crate::event_loop::readiness::Readiness;
 use crate::event_loop::startup;
 use crate::process::family::Family;
 use crate::process::terminal;
-use crate::release::calls;
 use crate::settings::flags::Run;
 use crate::settings::host_address;
 use crate::settings::routes::add_missing;
@@ -137,7 +136,6 @@ pub fn preview<'a>(
         flags.version_warning().iter().for_each(|text| session.log(&format!("warning: {text}")));
         variables.require_expandable(flags).map_err(|what| CliError::Usage { what, hint: String::new() })?;
         variables.warnings(flags).for_each(|text| session.log(&text));
-        Box::pin(calls::preview(session, &flags.uses)).await;
         if flags.image.is_some() {
             container::preview(session, flags, variables, endpoints).await
         } else {

@@ -183,7 +183,7 @@ async fn tcp_ports(session: &Session<'_>, launch: &Launch, listener: SocketAddr)
 }
 
 /// Warns about the used `services` that a program could not reach with its variables.
-pub(crate) async fn preview(session: &Session<'_>, services: &[String]) {
+pub async fn preview(session: &Session<'_>, services: &[String]) {
     for service in services {
         match ask_registry(session, service).await {
             Some(Reach::NotInternal) => warn_not_internal(session, service),

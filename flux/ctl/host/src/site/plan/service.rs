@@ -2,8 +2,10 @@
 
 use flux_commands::service::declared::{ROUTE_FLAGS, Update};
 use flux_session::files::dotenv::ByName;
+use flux_session::registry::host_list::has_role;
 use flux_session::{CliError, Session};
 use futures_util::future::try_join_all;
+use proto::registry::v1 as wire;
 
 use super::Changes;
 use crate::remote::archive::Packed;
@@ -72,12 +74,10 @@ impl<'a> ServicePlan<'a> {
         let (name, source) = (service.name.as_str(), &file.source);
         require_used_services(file, service, cluster)?;
         let (latest, running) = (cluster.latest(name), cluster.running_version(name));
-        let version = given.or(running).map(str::to_owned);
+        let is_new = cluster.records_with(name).next().is_none();
+        let of_absent_hosts = cluster.recorded_version(name).filter(|_| !is_new && latest.is_none());
+        let version = given.or(running).or(of_absent_hosts).map(str::to_owned);
         let deploys = latest.is_some_and(|installed| installed.follows) && version.as_deref() != running;
-        if version.is_none() && service.needs_version() {
-            let remedy = if service.upload.is_some() { "give --version" } else { "add the key version" };
-            return Err(service.error(source, "version", format!("it has no version yet; {remedy}")));
-        }
         if let Some(deploy) =
             cluster.running_deploy(name).filter(|deploy| Some(&deploy.to_version) != version.as_ref())
         {
@@ -94,11 +94,19 @@ impl<'a> ServicePlan<'a> {
         }
         let chosen = choose(&cluster.records, &service.on, |record| Kind::Install(name).applies_to(record))
             .map_err(|error| service.error(source, "on", error.explain(&[]).1))?;
+        let can_call = |record: &&wire::Host| has_role(record, "balancer") || has_role(record, "internal");
+        if let Some(record) = chosen.iter().find(|record| service.has("uses") && !can_call(record)) {
+            let message = format!(
+                "{} has no internal listener for `uses`; leave it out of `on`, or give it the role internal",
+                record.name
+            );
+            return Err(service.error(source, "uses", message));
+        }
         let mut changes = Changes::default();
         let mut plan = ServicePlan {
             service,
             deploys,
-            is_new: cluster.records_with(name).next().is_none(),
+            is_new,
             packed: None,
             installs: Vec::new(),
             uninstalls: Vec::new(),
@@ -136,13 +144,17 @@ impl<'a> ServicePlan<'a> {
             if plan.is_new || !plan.uninstalls.is_empty() {
                 return Err(service.error(source, "on", "none of its hosts is available"));
             }
-            if given.is_some() && given != cluster.recorded_version(name).or(given) {
+            if cluster.recorded_version(name).is_some_and(|recorded| recorded != version) {
                 let what =
                     format!("cannot deploy {version} to {name}, because none of its hosts is available");
                 return Err(CliError::TimedOut { what, hint: "nothing was changed".to_owned() });
             }
             session.log(&format!("warning: skipping {name}, because none of its hosts is available"));
             return Ok((plan, changes));
+        }
+        if version.is_empty() && service.needs_version() {
+            let remedy = if service.upload.is_some() { "give --version" } else { "add the key version" };
+            return Err(service.error(source, "version", format!("it has no version yet; {remedy}")));
         }
         if deploys {
             changes.add(format!("deploy {version} in place of {}", running.unwrap_or("no version")), None);
@@ -377,6 +389,8 @@ impl Change<'_> {
                 others.push(other);
             }
         }
+        // Only a deploy drops the settings of old versions, so that an unchanged file changes nothing.
+        others.extend(latest.kept.keys().map(String::as_str).filter(|other| !deploys && *other != version));
         for other in others {
             let mut settings = latest.settings_of(other).clone();
             match (settings == *present, deploys) {
