@@ -92,16 +92,7 @@ impl<'a> ServicePlan<'a> {
                 ),
             });
         }
-        let chosen = choose(&cluster.records, &service.on, |record| Kind::Install(name).applies_to(record))
-            .map_err(|error| service.error(source, "on", error.explain(&[]).1))?;
-        let can_call = |record: &&wire::Host| has_role(record, "balancer") || has_role(record, "internal");
-        if let Some(record) = chosen.iter().find(|record| service.has("uses") && !can_call(record)) {
-            let message = format!(
-                "{} has no internal listener for `uses`; leave it out of `on`, or give it the role internal",
-                record.name
-            );
-            return Err(service.error(source, "uses", message));
-        }
+        let chosen = choose_hosts(flags, file, service, cluster)?;
         let mut changes = Changes::default();
         let mut plan = ServicePlan {
             service,
@@ -125,13 +116,6 @@ impl<'a> ServicePlan<'a> {
         };
         for (position, host) in cluster.hosts.iter().enumerate() {
             let (is_chosen, has_it) = (chosen.contains(&host.record), host.services.contains_key(name));
-            if has_it && !is_chosen && !flags.prune {
-                let message = format!(
-                    "it runs on {}, which `on` lacks; add that host, or give --prune",
-                    host.record.name
-                );
-                return Err(service.error(source, "on", message));
-            }
             // A drained host that has the service takes part in its deploys.
             if has_it && deploys || is_chosen && !host.is_drained {
                 plan.installs.push(change.install(position, host));
@@ -289,6 +273,39 @@ impl<'a> ServicePlan<'a> {
             (Holding::Present(_) | Holding::NoPlace, _) => false,
         }
     }
+}
+
+/// Returns the hosts that `on` names.
+fn choose_hosts(
+    flags: &Apply,
+    file: &SiteFile,
+    service: &Service,
+    cluster: &Cluster,
+) -> Result<Vec<wire::Host>, CliError> {
+    let invalid = |key, message: String| service.error(&file.source, key, message);
+    let chosen =
+        choose(&cluster.records, &service.on, |record| Kind::Install(&service.name).applies_to(record))
+            .map_err(|error| invalid("on", error.explain(&[]).1))?;
+    let can_call = |record: &&wire::Host| has_role(record, "balancer") || has_role(record, "internal");
+    if let Some(wire::Host { name, .. }) =
+        chosen.iter().find(|record| service.has("uses") && !can_call(record))
+    {
+        let remedy = "leave it out of `on`, or give it the role internal";
+        return Err(invalid("uses", format!("{name} has no internal listener for `uses`; {remedy}")));
+    }
+    for record in cluster.records_with(&service.name).filter(|record| !chosen.contains(record)) {
+        let is_skipped = cluster.hosts.iter().all(|host| host.record != *record || host.is_drained);
+        let remedy = match flags.prune {
+            // Once that host is back, two databases would share the port.
+            _ if is_skipped && service.has("tcp-port") => {
+                "first bring that host back, or retire it with `registryctl hosts remove`"
+            }
+            false => "add that host, or give --prune",
+            true => continue,
+        };
+        return Err(invalid("on", format!("it runs on {}, which `on` lacks; {remedy}", record.name)));
+    }
+    Ok(chosen)
 }
 
 /// Fails if `uses` names a service that is not internal, such as a misspelt one.
