@@ -167,6 +167,12 @@ impl RequestContext {
         context
     }
 
+    /// Keeps a check or a scrape of the balancer itself out of the metrics, the access log and the traces. They come every second or so.
+    pub fn leave_unrecorded(&mut self) {
+        self.metrics.exclude();
+        self.record = None;
+    }
+
     /// Continues as `latest`, which is the same request matched against the latest routes after its body has been buffered.
     /// That restarts its total timeout. Returns whether it has the same route as before. If not, the new route has yet to
     /// admit it.

@@ -127,7 +127,7 @@ pub fn readiness(
         worker.readiness.note_check(client.peer, Instant::now());
         LocalReply::plain(status, if is_ready { "ready" } else { "not ready" })
     };
-    context.metrics.exclude();
+    context.leave_unrecorded();
     let headers = b"cache-control: no-store\r\n".to_vec();
     Some(LocalReply { headers, kind: ReplyKind::Verbatim, ..reply })
 }
@@ -142,13 +142,14 @@ pub fn filter_request(
         return Some(no_connect(context));
     }
     if is_scrape(request, &context.local.table.routes, context.route_index) {
-        context.metrics.exclude();
         if !context.worker.exposition.is_on_data_port() || !is_local(request, client) {
+            context.metrics.exclude();
             return Some(LocalReply::plain(
                 StatusCode::NOT_FOUND,
                 "Metrics are served only on the admin port",
             ));
         }
+        context.leave_unrecorded();
         let content_type = prometheus::TEXT_FORMAT.into();
         return Some(LocalReply {
             content_type,

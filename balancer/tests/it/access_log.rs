@@ -127,6 +127,27 @@ async fn access_log_records_clients_that_disconnect_while_queued() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn access_log_omits_checks_and_scrapes_of_the_balancer() {
+    let dir = tempfile::tempdir().unwrap();
+    let log = dir.path().join("access.log");
+    let (_registry, _backends, mut lb) = system_with(1, &format!("accessLog: {}\n", log.display())).await;
+    for (path, agent) in [
+        ("/.well-known/flux/ready", "flux-float/203.0.113.10"),
+        ("/.well-known/flux/ready", "ELB-HealthChecker/2.0"),
+        ("/metrics", "Prometheus"),
+        ("/visitor", "curl"),
+    ] {
+        let request =
+            format!("GET {path} HTTP/1.1\r\nhost: a\r\nuser-agent: {agent}\r\nconnection: close\r\n\r\n");
+        let response = client::raw(lb.http, request.as_bytes()).await;
+        assert!(response.starts_with("HTTP/1.1 200"), "{response}");
+    }
+    lb.signal(Signal::SIGTERM);
+    assert!(lb.exited().await.success());
+    assert_eq!(Vec::from_iter(lines(&log).iter().map(|entry| entry["path"].clone())), ["/visitor"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn access_log_lists_failed_attempts() {
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("access.log");

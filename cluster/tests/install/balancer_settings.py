@@ -1,4 +1,4 @@
-"""Sends a host the balancer's settings as `apply` does, while its balancer serves requests.
+"""Sends a host the balancer's settings as `apply` does, while its balancer serves requests, and rotates the access log.
 
 Usage: balancer_settings.py BASE_SYSTEM WORK_DIRECTORY PACKAGE_DIRECTORY
 """
@@ -8,7 +8,7 @@ import json
 import sys
 from pathlib import Path
 
-from guide import Host, create_ssh_key, under_load
+from guide import Host, create_ssh_key, download, under_load
 from hosts import SERVER, SITE, failure
 from kills import kill_at
 from machines import Site, eventually, run
@@ -57,6 +57,14 @@ def keys_are_taken_over(host: Host, work: Path) -> None:
     assert apply(host, {"accessLog": LOG}) == UNCHANGED and pid(host) == second
 
 
+def package_rotates_the_log(host: Host, _: Path) -> None:
+    state = f'logrotate state -- version 2\n"{LOG}" 2020-1-1-0:0:0\n'
+    (host.root / "var/lib/logrotate/status").write_text(state)
+    host.run("systemctl start logrotate")
+    assert '"/first"' in host.run(f"cat {LOG}.1")
+    eventually("the new file gets the requests", lambda: is_logged(host, "/second"))
+
+
 def failures_leave_the_host_as_it_was(host: Host, _: Path) -> None:
     before = (host.run(STATE), pid(host))
     # Root could write this file, but the balancer's user cannot.
@@ -83,13 +91,14 @@ def killed_changes_are_completed(host: Host, _: Path) -> None:
 def main(base: str, work: str, packages: str) -> None:
     create_ssh_key(Path(work))
     with Site(base, work) as site:
-        host = Host(site, 1, packages)
+        host = Host(site, 1, packages, f"--bind-ro={download(site, 'logrotate')}:/mnt/logrotate")
         (host.root / "srv/server").write_text(SERVER.replace("VERSION", "v1").replace("STATUS", "200"))
         host.run(f"""chmod 755 /srv/server; dpkg --force-unsafe-io -i flux_*.deb
+            dpkg --force-unsafe-io -i /mnt/logrotate/cron-daemon-common*.deb; dpkg --force-unsafe-io -i /mnt/logrotate/*.deb
             registryctl init; registryctl install web --route {SITE} -- /srv/server""")
 
         def change_settings() -> None:
-            for step in (keys_are_taken_over, failures_leave_the_host_as_it_was, killed_changes_are_completed):
+            for step in (keys_are_taken_over, package_rotates_the_log, failures_leave_the_host_as_it_was, killed_changes_are_completed):
                 step(host, Path(work))
 
         under_load(host, f"-H 'Host: {SITE}' localhost; sleep 0.02", change_settings)
