@@ -154,3 +154,19 @@ async fn connection_is_reused_only_after_a_complete_response() {
         assert_eq!(accepted, connections, "{response}");
     }
 }
+
+#[tokio::test]
+async fn silent_address_does_not_hold_up_the_next() {
+    // Linux drops the handshakes of a listener whose queue is full.
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+    let (full, open) = (socket.listen(0).unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let [silent, good] = [&full, &open].map(|listener| listener.local_addr().unwrap());
+    let _queued = TcpStream::connect(silent).await.unwrap();
+    let connect = direct::connect_to_any([silent, good].into_iter(), Handshake::Full);
+    let stream = tokio::time::timeout(Duration::from_secs(30), connect).await.unwrap().unwrap();
+    assert_eq!(stream.peer_addr().unwrap(), good);
+
+    drop(open);
+    assert!(direct::connect_to_any([good, good].into_iter(), Handshake::Full).await.is_err());
+}
