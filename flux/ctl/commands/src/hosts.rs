@@ -44,9 +44,18 @@ pub fn run<'a>(
 }
 
 async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
-    let wire::ListHostsResponse { hosts, invitations, .. } = fetch(session).await?;
+    let identity =
+        session.client.whoami().await.map_err(|error| call_failed("cannot list the hosts", error))?;
+    // Other callers learn neither the hosts' limits on routes, nor who has invited them.
+    let is_admin = identity.value.grants.iter().any(|grant| grant == "admin");
+    let answer = session.call(wire::ListHostsRequest { brief: !is_admin, ..Default::default() }).await;
+    let wire::ListHostsResponse { mut hosts, invitations, .. } =
+        answer.map_err(|error| call_failed("cannot list the hosts", error))?.value;
     let drained = Box::pin(drains::drained(&session.client)).await;
     let members = cluster::members(session).await?.value;
+    for host in hosts.iter_mut().filter(|host| !is_admin && host_list::has_role(host, "node")) {
+        host.node_id = members.iter().find(|member| member.name == host.name).map_or(0, |member| member.id);
+    }
     let states = host_list::states(session).await;
     let status = |host: &wire::Host| states.iter().find(|status| status.name == host.name);
     let state = |host: &wire::Host| match status(host).map(wire::HostStatus::state).unwrap_or_default() {
@@ -71,13 +80,13 @@ async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
                 "drain": drained.get(&host.name).map(|it| json!({"by": it.by, "at_ms": it.at_ms, "why": it.why})),
                 "installed": host.installed,
                 "services": host.services,
-                "routes": host.routes,
-                "joined_at_ms": host.joined_at_ms,
+                "routes": is_admin.then_some(&host.routes),
+                "joined_at_ms": is_admin.then_some(host.joined_at_ms),
                 "invited_by": host.invited_by,
             })
         };
         let hosts: Vec<Value> = hosts.iter().map(host).collect();
-        let invitations: Vec<Value> = invitations.iter().map(invitation_json).collect();
+        let invitations = is_admin.then(|| Vec::from_iter(invitations.iter().map(invitation_json)));
         return session.print(&line(&json!({"hosts": hosts, "invitations": invitations})));
     }
     let host = |host: &wire::Host| {
@@ -104,7 +113,12 @@ async fn list(session: &mut Session<'_>) -> Result<(), CliError> {
         ]
     };
     let header = ["NAME", "ADDRESS", "ROLES", "NODE", "INSTALLED", "LIMITS", "STATE"];
-    let mut text = table(&header, hosts.iter().map(host).collect());
+    let (mut header, mut rows) = (header.to_vec(), Vec::from_iter(hosts.iter().map(host)));
+    if let Some(limits) = header.iter().position(|name| *name == "LIMITS").filter(|_| !is_admin) {
+        header.remove(limits);
+        rows.iter_mut().for_each(|row| drop(row.remove(limits)));
+    }
+    let mut text = table(&header, rows);
     if !drained.is_empty() {
         let row = |(name, drain): (String, HostDrain)| vec![name, time(drain.at_ms), drain.by, drain.why];
         text += "\n";
