@@ -97,6 +97,11 @@ class Host:
     def unit(self, name, key):
         return self.output(f"systemctl show --value -p {key} {name}")
 
+    def end_ssh_connections(self) -> None:
+        """Ends the connections that `registryctl` keeps open, so that its next command logs in anew."""
+        self.run("""for socket in /tmp/flux-ssh-0/*; do [ ! -S "$socket" ] || ssh -q -S "$socket" -O exit any || true; done
+            while [ -n "$(find /tmp -path '/tmp/flux-ssh-0/*' -type s)" ]; do sleep 0.05; done""")
+
     def serve_https(self, *names: str) -> None:
         """Gives the balancer a listener on port 443, with a certificate for `names` that curl trusts."""
         cert, key = "etc/flux/balancer/site.pem", "etc/flux/balancer/site.key"

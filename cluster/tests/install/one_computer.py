@@ -21,6 +21,8 @@ from machines import Site, eventually, run
 
 PUBLIC = "203.0.113"
 FLOATING = f"{PUBLIC}.10"
+# Lists the processes of `ssh` that are not shared connections. A login, which runs `true`, may outlast its command.
+UNSHARED_SSH = "pgrep -a -x -r R,S,D ssh | grep -vF '[mux]'"
 # Lists what a refused command must leave as it is.
 STATE = "md5sum /var/lib/dpkg/status; find /etc/flux /var/lib/flux-package* -type f | sort | xargs -r md5sum"
 
@@ -72,6 +74,8 @@ class World:
         (host.root / "etc/hosts").write_text(f"127.0.0.1 localhost {host.name}\n10.0.0.1 {SITE}\n")
         (host.root / "etc/resolv.conf").write_text(f"nameserver {AUTHORITY}\n")
         shutil.copy(self.internet.files / "ca.pem", host.root / "root")
+        # apt would keep trying the mirror for the packages that flux recommends.
+        (host.root / "etc/apt/sources.list").write_text("")
         host.run("""
             DEBIAN_FRONTEND=noninteractive dpkg --force-unsafe-io -i /mnt/*/*.deb; rm flux_*.deb
             useradd -m -p '*' ops; mv .ssh ~ops; chown -R ops ~ops; echo 'ops ALL=NOPASSWD: ALL' >/etc/sudoers.d/ops
@@ -82,9 +86,9 @@ class World:
         return host
 
     def run(self, script: str) -> str:
-        """Runs `script` on the computer, and checks that it leaves no `ssh` behind."""
+        """Runs `script` on the computer, and checks that it leaves no `ssh` behind, apart from the shared connections."""
         output = self.computer.run(f"{{ {script}\n}} 2>&1")
-        assert not self.computer.output("pgrep -a -x -r R,S,D ssh"), script
+        assert not self.computer.output(f"{UNSHARED_SSH} | grep -v ' true$'"), script
         return output
 
     def names(self, flags: str = "") -> list[str]:
@@ -111,7 +115,7 @@ class World:
         wait = f"until grep -q '{line}' init.log || ! kill -0 $!; do sleep 0.02; done"
         output = self.computer.run(f": >init.log; {command} >>init.log 2>&1 & {wait}; kill -KILL $! || true; cat init.log")
         assert re.search(line, output), output
-        eventually("no ssh remains", lambda: not self.computer.output("pgrep -x -r R,S,D ssh"), 120)
+        eventually("no ssh remains", lambda: not self.computer.output(UNSHARED_SSH), 120)
 
 
 def mistakes_change_nothing(world: World) -> None:
@@ -175,7 +179,7 @@ def any_host_can_be_lost(world: World) -> None:
     for name, host in world.hosts.items():
         lose(name, host)
     computer.run("kill -INT $watch; kill -KILL $logs")
-    eventually("no ssh remains", lambda: not computer.output("pgrep -x -r R,S,D ssh"))
+    eventually("no ssh remains", lambda: not computer.output(UNSHARED_SSH))
 
 
 def described_command_changes_nothing(world: World) -> None:
@@ -249,9 +253,11 @@ def other_computers_log_in(world: World) -> None:
 
     # Each login takes longer than a call may, as it can through a jump host.
     slow = world.computer.root / "usr/local/bin/ssh"
-    slow.write_text('#!/bin/sh\ncase "$*" in *ControlMaster=yes*) sleep 8 ;; esac\nexec /usr/bin/ssh "$@"\n')
+    slow.write_text('#!/bin/sh\ncase "$*" in *" true") sleep 8 ;; esac\nexec /usr/bin/ssh "$@"\n')
     slow.chmod(0o755)
+    world.computer.end_ssh_connections()
     assert world.run("registryctl kv get answer") == "42"
+    eventually("the shared connections end by themselves", lambda: not world.computer.output("pgrep -x -r R,S,D ssh"), 120)
 
     # A minimal system has no CA certificates.
     host, node = world.hosts["d"], world.hosts["b"]

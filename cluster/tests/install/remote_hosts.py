@@ -27,6 +27,7 @@ def holders(hosts: Sequence[Host]) -> list[Host]:
 def wrong_host_key(client: Host, host: Host) -> Iterator[None]:
     """During the block, `client` expects another key from `host`."""
     client.run(f"cp .ssh/known_hosts known_hosts; ssh-keygen -R {host.address}; echo {host.address} $(cat .ssh/id_ed25519.pub) >>.ssh/known_hosts")
+    client.end_ssh_connections()
     yield
     client.run("mv known_hosts .ssh")
 

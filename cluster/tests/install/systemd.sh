@@ -17,6 +17,7 @@ scripts=(
     from_compose.py
     remote_hosts.py
     closed_ports.py
+    cloud_hosts.py
     balancer_settings.py
 )
 

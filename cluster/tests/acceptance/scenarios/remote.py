@@ -24,6 +24,7 @@ def failures_change_nothing(world: World) -> None:
     computer.run("mkdir big; head -c 200M /dev/urandom >big/data")
     with customers(world):
         third.run("systemctl stop ssh")
+        computer.end_ssh_connections()
         assert "cannot reach host-3" in computer.run(deploy, (4,))
         third.run("systemctl start ssh")
 

@@ -8,6 +8,7 @@ use std::{
 
 use tokio::net::{TcpListener, TcpStream};
 
+use super::backups::{KEY, PUBLIC_KEY, restore};
 use super::machine::{Machine, Outcome, files};
 use crate::support::{EXE, TIMEOUT, eventually, run};
 
@@ -238,6 +239,12 @@ fn corrected_build_replaces_a_failed_first_one_and_private_files_stay_private() 
         let deployed = site.ctl("deploy web v2 --upload build --steps 100 --hold 0s", &[]).await.ok();
         assert!(deployed.err.contains("left out .env"), "{deployed:?}");
         assert!(releases.join("v2/later").exists() && !releases.join("v2/.env").exists());
+
+        let (before, line) =
+            (files(&site.hosts[0].path("etc")), site.ctl("describe web --on all", &[]).await.ok().out);
+        assert!(line.contains("--version v2"), "{line}");
+        site.shell(&line).await.ok();
+        assert!(files(&site.hosts[0].path("etc")) == before, "{line}");
     });
 }
 
@@ -381,5 +388,99 @@ fn doctor_names_a_setting_that_only_one_balancer_has() {
         .await;
         edit(&first, "1048576");
         eventually("the warning ends", TIMEOUT, async || differences().await.is_empty()).await;
+    });
+}
+
+#[test]
+fn backups_stay_on_the_hosts_or_come_to_this_computer() {
+    run(async {
+        let site = Site::new("backup_on").await;
+        site.ctl("backup --on all", &[]).await.ok();
+        for host in &site.hosts {
+            assert_eq!(files(&host.path("var/backups/flux")).len(), 1);
+        }
+        site.ctl("backup both.tar.age --on all", &[]).await.fails(2, "give a directory");
+        site.ctl("backup first.tar.age --on first", &[]).await.ok();
+        site.ctl("backup first.tar.age --on first", &[]).await.fails(6, "already exists");
+        assert_eq!(site.file("first.tar.age").metadata().unwrap().permissions().mode() & 0o777, 0o600);
+        let (rebuilt, key) = (Machine::new("backup_on", "rebuilt"), site.hosts[0].path(KEY));
+        Outcome::of(&mut restore(&rebuilt, "init", &site.file("first.tar.age"), &key)).await.ok();
+
+        site.ctl("backup saved --on all", &[]).await.ok();
+        // A host that is down does not cost the others their backups.
+        fs::remove_file(site.file(&site.hosts[0].address.to_string())).unwrap();
+        site.ctl("backup saved --on all", &[]).await.fails(4, "the backup has failed on first");
+        let names =
+            files(&site.file("saved")).into_iter().map(|(path, _)| path.file_name().unwrap().to_owned());
+        let hosts =
+            Vec::from_iter(names.map(|name| name.to_str().unwrap().split('-').next().unwrap().to_owned()));
+        assert_eq!(hosts, ["first", "second", "second"]);
+
+        let rotated = site.hosts[0].ctl("backup rotate-key").await.ok();
+        let public = site.hosts[0].read(PUBLIC_KEY);
+        site.ctl(&format!("backup use-key {public} --on second"), &[]).await.ok();
+        assert_eq!(site.hosts[1].read(PUBLIC_KEY), public, "{rotated:?}");
+    });
+}
+
+#[test]
+fn reader_lists_the_hosts() {
+    run(async {
+        let site = Site::new("reader").await;
+        site.ctl("token create reader --grant read --out reader.token", &[]).await.ok();
+        let listed = site.ctl("hosts --token-file reader.token", &[]).await.ok().out;
+        assert!(
+            listed.contains("1 (voter)") && listed.contains("second") && !listed.contains("INVITATION"),
+            "{listed}"
+        );
+        assert!(site.ctl("hosts", &[]).await.ok().out.contains("INVITATION"));
+    });
+}
+
+#[test]
+fn firewall_takes_the_flag_on() {
+    run(async {
+        let site = Site::new("firewall_on").await;
+        let done = site.ctl("hosts firewall --allow 203.0.113.0/24 --on all", &[]).await.ok();
+        assert!(done.out.contains("second | "), "{done:?}");
+    });
+}
+
+#[test]
+fn unknown_policy_is_refused_before_anything_is_installed() {
+    run(async {
+        let site = Site::new("unknown_policy").await;
+        let (host, config) = (&site.hosts[0], "etc/flux/balancer.yaml");
+        fs::write(host.path(config), host.read(config) + "policies: { office: { allow: 10.0.0.0/8 } }\n")
+            .unwrap();
+        let install = "install web --on first --route a.test --policy";
+        site.ctl(install, &["ofice", "--", "true"]).await.fails(6, "did you mean \"office\"?");
+        assert!(!host.path("etc/flux/services/web.env").exists());
+        site.ctl(install, &["office", "--", "true"]).await.ok();
+    });
+}
+
+#[test]
+fn failed_logins_show_their_cause() {
+    run(async {
+        let site = Site::new("failed_logins").await;
+        let hint = "Please login as the user ubuntu rather than the user root.";
+        let refusal = "echo 'ssh: connect to host a port 22: Connection refused' >&2; exit 255";
+        for (script, command, code, expected) in [
+            (format!("echo {hint}; echo; exit 142").as_str(), "init --on root@a", 6, hint),
+            (format!("echo {hint}; exit 142").as_str(), "backup --on first", 6, hint),
+            (format!("echo {hint}; exit 142").as_str(), "login other --ssh root@a --token x", 6, hint),
+            (refusal, "init --on root@a", 4, "limits the rate of logins"),
+            // The file is read before any login.
+            (
+                refusal,
+                "init --on root@a --acme-email a@b.test --acme-ca-file ca.pem",
+                2,
+                "invalid --acme-ca-file",
+            ),
+        ] {
+            fs::write(site.file("ssh"), format!("#!/bin/sh\n{script}\n")).unwrap();
+            site.ctl(command, &[]).await.fails(code, expected);
+        }
     });
 }

@@ -24,18 +24,18 @@ mod rotation;
 mod settings;
 
 use std::fs::File;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use age::x25519::Recipient;
 use clap::Args;
-use flux_session::files::out_file::{OutFile, blocking};
+use flux_session::files::out_file::blocking;
 use flux_session::host::layout::Layout;
-use flux_session::output::line;
 use flux_session::{CliError, Session};
-use serde_json::json;
 
 use self::progress::Progress;
 use super::config::record::{NODE, Record};
+use super::remote::backup::Report;
+use super::remote::{self, On};
 use super::servers::{checks, start};
 use super::system::changes::Changes;
 use super::system::{failpoint, units};
@@ -43,6 +43,7 @@ use super::system::{failpoint, units};
 pub(super) const HELP: &str = "Examples:
   registryctl backup
   registryctl backup host.tar.age
+  registryctl backup backups/ --on all
   registryctl backup rotate-key
 
 A backup has neither the applications' data nor their release files. flux-backup.timer makes one a day.
@@ -55,32 +56,20 @@ pub struct Backup {
     #[command(subcommand)]
     command: Option<rotation::Command>,
     /// Destination file, pipe, or - for standard output [default: a new file in /var/backups/flux, which is then
-    /// passed to the copyCommand of /etc/flux/backup.yaml].
+    /// passed to the copyCommand of /etc/flux/backup.yaml]. With --on, it is on this computer, and is a directory unless its name
+    /// ends with .age.
     file: Option<PathBuf>,
     /// Overwrite an existing file.
     #[arg(long, requires = "file")]
     force: bool,
+    #[command(flatten)]
+    _on: On,
 }
 
 /// A new backup in an unnamed file.
 struct Created {
     encrypted: File,
     report: Report,
-}
-
-/// What the user must know about a backup.
-struct Report {
-    has_registry: bool,
-    /// What it lacks.
-    omissions: Vec<String>,
-    /// Whether a key opens it that a rotation has retired.
-    has_retired_key: bool,
-}
-
-impl Report {
-    fn is_success(&self) -> bool {
-        self.omissions.is_empty() && !self.has_retired_key
-    }
 }
 
 pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Backup) -> Result<(), CliError> {
@@ -90,7 +79,10 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Back
     checks::system(layout)?;
     let record = Record::complete(layout)?;
     let (path, report) = match &flags.file {
-        Some(path) => Box::pin(save_to(session, layout, &record, path, flags.force)).await?,
+        Some(path) => {
+            let (encrypted, report) = Box::pin(create_now(session, layout)).await?;
+            (Box::pin(remote::backup::write(session, path, flags.force, encrypted, &report)).await?, report)
+        }
         None => {
             let result = Box::pin(save_daily(session, layout, &record)).await;
             let succeeded = result.as_ref().is_ok_and(|(_, report)| report.is_success());
@@ -99,14 +91,8 @@ pub(super) async fn run(session: &mut Session<'_>, layout: &Layout, flags: &Back
         }
     };
     session.log("the backup has neither the applications' data nor their release files");
-    if let Some(path) = path.map(|path| path.display().to_string()) {
-        let Report { has_registry, omissions, .. } = &report;
-        let registry = if *has_registry { "the registry, and " } else { "" };
-        session.print(&if session.output.json {
-            line(&json!({"file": path, "host": record.name, "has_registry": has_registry, "omissions": omissions}))
-        } else {
-            format!("saved {registry}the settings and services of {} to {path}\n", record.name)
-        })?;
+    if let Some(path) = path {
+        session.print(&report.text(&record.name, &path, session.output.json))?;
     }
     if report.is_success() { Ok(()) } else { Err(CliError::Exit(1)) }
 }
@@ -131,38 +117,16 @@ pub(super) async fn enable(
     Ok(())
 }
 
-/// Returns the file that it has written, unless `path` stands for standard output.
-async fn save_to(
+/// Returns an extra backup in an unnamed file. The host is unlocked again, because the reader of that file may be slow.
+pub(super) async fn create_now(
     session: &mut Session<'_>,
     layout: &Layout,
-    record: &Record,
-    path: &Path,
-    force: bool,
-) -> Result<(Option<PathBuf>, Report), CliError> {
-    let mut changes = Changes::new(layout);
+) -> Result<(File, Report), CliError> {
+    let (record, mut changes) = (Record::complete(layout)?, Changes::new(layout));
     changes.lock(session).await?;
     let recipients = key::recipients(session, layout).await?;
-    let Created { encrypted, report } = Box::pin(create(session, layout, record, recipients)).await?;
-    // The reader of a pipe may be slow.
-    drop(changes);
-    let mut out = OutFile::prepare(path, force, 0o600).await?;
-    let mut path = path.to_owned();
-    if !report.omissions.is_empty() && matches!(out, OutFile::File(_)) && path.exists() {
-        session
-            .log(&format!("{} stays as it is, because it may be the last complete backup", path.display()));
-        path.as_mut_os_string().push(daily::INCOMPLETE);
-        out = OutFile::prepare(&path, force, 0o600).await?;
-    }
-    if out.is_terminal() {
-        return Err(CliError::Usage {
-            what: "a backup is binary, so it is not written to a terminal".to_owned(),
-            hint: "redirect the output, or give a file name, such as host.tar.age".to_owned(),
-        });
-    }
-    let is_stdout = matches!(out, OutFile::Stdout);
-    let written = out.copy(session, encrypted).await;
-    written.map_err(|error| CliError::Other(format!("cannot write {}: {error}", path.display())))?;
-    Ok(((!is_stdout).then_some(path), report))
+    let Created { encrypted, report } = Box::pin(create(session, layout, &record, recipients)).await?;
+    Ok((encrypted, report))
 }
 
 async fn save_daily(

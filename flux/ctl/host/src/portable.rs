@@ -27,6 +27,8 @@ pub enum Command {
     Uninstall(Afar),
     /// Switch the hosts in --on to their installed package.
     Upgrade(Afar),
+    /// Save the settings and services of the hosts in --on, and the registry, to encrypted files.
+    Backup(Afar),
 }
 
 #[derive(Debug, Subcommand)]

@@ -8,6 +8,7 @@
 //! | `setup`, `package` | `init --on`, and the package that it and `upgrade` bring |
 //! | `upgrade` | The order of the hosts in `upgrade --on` |
 //! | `description`, `exec` | The output of `describe`, and `exec --on` |
+//! | `backup` | `backup --on` |
 //! | `floating` | Moving VRRP to the visitors' network |
 //! | `installed` | What a host reports of its services |
 //! | `originals` | Which files of variables this machine has sent |
@@ -16,6 +17,7 @@
 //! The hosts' side is `remote_server`.
 
 pub(crate) mod archive;
+pub(crate) mod backup;
 pub mod command_line;
 pub(crate) mod description;
 mod exec;
@@ -92,6 +94,8 @@ pub(crate) enum Kind<'a> {
     Exec(&'a str),
     Uninstall(&'a str),
     Upgrade,
+    Backup,
+    BackupKey,
     Firewall,
     Float,
     Heartbeat,
@@ -112,6 +116,11 @@ impl<'a> Kind<'a> {
             ["describe", service, ..] if !service.starts_with('-') => Ok(Kind::Describe(service)),
             ["exec", service, ..] if !service.starts_with('-') => Ok(Kind::Exec(service)),
             ["upgrade", ..] => Ok(Kind::Upgrade),
+            ["backup", "use-key", ..] => Ok(Kind::BackupKey),
+            ["backup", "rotate-key" | "reencrypt", ..] => {
+                usage("this command does not take --on", "run it on a node")
+            }
+            ["backup", ..] => Ok(Kind::Backup),
             ["hosts", "firewall", ..] => Ok(Kind::Firewall),
             ["hosts", "heartbeat", ..] => Ok(Kind::Heartbeat),
             ["hosts", ..] => Ok(Kind::Float),
@@ -135,7 +144,7 @@ impl<'a> Kind<'a> {
             Kind::Describe(service) | Kind::Exec(service) | Kind::Uninstall(service) => {
                 host.installed.iter().any(|it| it == service)
             }
-            Kind::Upgrade | Kind::Firewall => true,
+            Kind::Upgrade | Kind::Backup | Kind::BackupKey | Kind::Firewall => true,
             Kind::Float => has_role(host, "balancer"),
             Kind::Heartbeat => has_role(host, "node"),
         }
@@ -170,6 +179,7 @@ pub fn run<'a>(session: &'a mut Session<'_>, flags: &'a OnHosts) -> LocalBoxFutu
         }
         let mut connections = match kind {
             Kind::Exec(_) => return Box::pin(exec_on_each(session, &chosen, &words)).await,
+            Kind::Backup => return Box::pin(backup::run(session, &chosen, &words, print)).await,
             Kind::Upgrade => {
                 let package = flags.setup.package.as_deref().map(Package::open).transpose()?;
                 return Box::pin(upgrade::run(session, &chosen, &words, package, print)).await;

@@ -6,7 +6,7 @@ mod setup;
 
 use std::io::{self, BufRead, Read};
 use std::os::unix::process::CommandExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -20,7 +20,7 @@ use self::setup::Setup;
 use super::config::record::Record;
 use super::remote::releases::Releases;
 use super::service::install::Install;
-use super::{Command, HostsCommand, Parser, service};
+use super::{Command, HostsCommand, Parser, backup, service, upgrade};
 use crate::balancer_settings;
 use crate::float::vrrp;
 use crate::remote::archive;
@@ -37,6 +37,12 @@ pub struct OverSsh {
     /// Run the `exec` that this argument encodes, instead of serving requests.
     #[arg(long, conflicts_with_all = ["uploads_only", "package"])]
     exec: Option<String>,
+}
+
+impl OverSsh {
+    fn package(&self) -> Result<&Path, CliError> {
+        self.package.as_deref().ok_or_else(|| CliError::Other("no package was sent".to_owned()))
+    }
 }
 
 pub(super) async fn run(
@@ -59,11 +65,13 @@ pub(super) async fn run(
         return Box::pin(execute(session, layout, argument, parser)).await;
     }
     let mut setup = Setup { layout, parser, has_package: flags.package.is_some(), listeners: Vec::new() };
+    let mut is_in_cluster = false;
     while let Some(request) = next_request().await? {
         match request {
             Request::Greet { name, address } => {
                 greet(&Record::complete(layout)?, &name, &address)?;
                 layout.connect(session, &layout.endpoints()?)?;
+                is_in_cluster = true;
                 reply(session, &())?;
             }
             Request::Store { place, version, archive, left_out }
@@ -127,14 +135,27 @@ pub(super) async fn run(
                 Box::pin(vrrp::stand_down(session, layout, &Record::complete(layout)?)).await?;
                 reply(session, &())?;
             }
-            Request::InstallPackage { updates_lists } => {
+            Request::Backup => {
+                let (mut file, report) = Box::pin(backup::create_now(session, layout)).await?;
+                let failed = |error| CliError::Other(format!("cannot send the backup: {error}"));
+                reply(session, &(file.metadata().map_err(failed)?.len(), report))?;
+                io::copy(&mut file, session.out).and_then(|_| session.out.flush()).map_err(failed)?;
+            }
+            Request::CheckPackage => {
+                if is_in_cluster {
+                    Box::pin(upgrade::require_no_later_node(session)).await?;
+                }
+                Box::pin(package::check(session, flags.package()?)).await?;
+                reply(session, &())?;
+            }
+            Request::InstallPackage => {
                 // If the command is interrupted and repeated meanwhile, its checks must find the ports free.
                 setup.listeners.clear();
-                let path = flags
-                    .package
-                    .as_ref()
-                    .ok_or_else(|| CliError::Other("no package was sent".to_owned()))?;
-                Box::pin(package::install(session, path, updates_lists)).await?;
+                Box::pin(package::install(session, flags.package()?)).await?;
+                reply(session, &())?;
+            }
+            Request::InstallRecommended => {
+                Box::pin(package::install_recommended(session)).await;
                 reply(session, &())?;
             }
             Request::Setup(step) => {
@@ -224,7 +245,10 @@ fn parse(words: &[String], parser: Parser) -> Result<Command, CliError> {
             | Command::Describe(_)
             | Command::Uninstall(_)
             | Command::Upgrade(_)
-            | Command::Hosts { command: Some(HostsCommand::Float(_) | HostsCommand::Heartbeat(_)) }),
+            | Command::Backup(_)
+            | Command::Hosts {
+                command: Some(HostsCommand::Firewall(_) | HostsCommand::Float(_) | HostsCommand::Heartbeat(_)),
+            }),
         ) => Ok(command),
         _ => Err(CliError::Usage { what: "this command does not take --on".to_owned(), hint: String::new() }),
     }

@@ -17,6 +17,7 @@ use flux_session::{CliError, Session};
 use proto::registry::v1 as wire;
 use tokio::signal::unix::{SignalKind, signal};
 
+pub(crate) use self::releases::require_no_later_node;
 use super::backup;
 use super::config::migrate;
 use super::config::record::{NODE, Record, is_name};

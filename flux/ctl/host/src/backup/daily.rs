@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use age::x25519::Recipient;
 use flux_commands::doctor::HostFinding;
@@ -17,6 +17,7 @@ use tokio::process::Command;
 
 use crate::config::record::{NODE, Record};
 use crate::config::service_files::installed;
+use crate::remote::backup::{ENDING, INCOMPLETE, file_name};
 use crate::system::changes::Changes;
 use crate::system::failpoint;
 use crate::yaml_json::to_json;
@@ -27,9 +28,6 @@ const DAYS_KEPT: usize = 7;
 const NEWEST_KEPT: usize = 7;
 /// The time in a file's name, with 0 for each digit. It has no colon, which `scp` and `tar` take for the end of a host name.
 const TIME_PATTERN: &str = "0000-00-00T000000.000Z";
-const ENDING: &str = ".tar.age";
-/// Precedes [`ENDING`] in the name of a backup that lacks something.
-pub(super) const INCOMPLETE: &str = ".incomplete";
 const COPY_TIMEOUT: Duration = Duration::from_mins(30);
 
 #[derive(Deserialize)]
@@ -92,12 +90,9 @@ pub(super) fn store(
     is_complete: bool,
 ) -> Result<Stored, CliError> {
     changes.directory(BACKUPS, 0o700, None, None)?;
-    let (directory, now) = (
-        layout.path(BACKUPS),
-        humantime::format_rfc3339_millis(SystemTime::now()).to_string().replace(':', ""),
-    );
+    let directory = layout.path(BACKUPS);
     let ending = if is_complete { ENDING.to_owned() } else { format!("{INCOMPLETE}{ENDING}") };
-    let path = directory.join(format!("{prefix}{now}{ending}"));
+    let path = directory.join(file_name(prefix, is_complete));
     let written = Replacement::prepare_exclusive(&path, 0o600).and_then(|mut new| {
         io::copy(&mut backup, new.file())?;
         failpoint::reach("backup-written");

@@ -15,6 +15,7 @@ use serde_json::json;
 use super::archive::{Archive, no_room};
 use super::key;
 use crate::config::record::{NODE, Record};
+use crate::remote::On;
 use crate::servers::checks;
 use crate::system::changes::Changes;
 
@@ -27,6 +28,8 @@ pub(super) enum Command {
         /// The public key, which starts with age1.
         #[arg(value_parser = public_key)]
         public_key: String,
+        #[command(flatten)]
+        _on: On,
     },
     /// Copy a backup, and encrypt the copy for a new key, so that the host that restores it does not need the cluster's key.
     Reencrypt {
@@ -49,7 +52,7 @@ pub(super) async fn run(
         Command::Reencrypt { file, copy, backup_key } => {
             return reencrypt(session, file, copy, backup_key).await;
         }
-        Command::UseKey { public_key } => Some(public_key),
+        Command::UseKey { public_key, .. } => Some(public_key),
         Command::RotateKey => None,
     };
     checks::system(layout)?;

@@ -25,7 +25,7 @@ use crate::config::invitation::Invitation;
 use crate::config::record::{BALANCER, Cluster, ConsulApi, HostFlags, NODE, Origin, Record, SERVICES};
 use crate::config::shared::Shared;
 use crate::firewall;
-use crate::remote::setup::SetupFlags;
+use crate::remote::setup::{self, SetupFlags};
 use crate::servers::{checks, start};
 use crate::system::changes::Changes;
 
@@ -61,9 +61,13 @@ pub struct Init {
     /// The ACME directory of the certificate authority [default: Let's Encrypt].
     #[arg(long, value_name = "URL", requires = "acme_email", value_parser = directory)]
     acme_directory: Option<String>,
-    /// CA certificates that verify the ACME directory [default: the system's].
+    /// CA certificates that verify the ACME directory. With --on, the file is read on this computer, or else on the first host
+    /// [default: the system's].
     #[arg(long, value_name = "FILE", requires = "acme_email")]
     acme_ca_file: Option<PathBuf>,
+    /// The certificates of `--acme-ca-file`, if `--on` has sent them.
+    #[arg(skip)]
+    sent_acme_ca: Option<String>,
     /// Serve Consul's API on this port of every node, and run its clients' health checks. Without a value, the port is 8500.
     #[arg(long, value_name = "PORT", num_args = 0..=1, default_missing_value = "8500", value_parser = clap::value_parser!(u16).range(1..))]
     consul: Option<u16>,
@@ -155,19 +159,29 @@ async fn set_up(
 }
 
 impl Init {
-    /// Sets the address that `init --on` has chosen.
-    pub(crate) fn take_place(&mut self, address: IpAddr) -> Result<(), CliError> {
+    /// Sets the address that `init --on` has chosen, and the certificates that it has read.
+    pub(crate) fn take_place(
+        &mut self,
+        address: IpAddr,
+        acme_ca_pem: Option<String>,
+    ) -> Result<(), CliError> {
         self.host.is_sent = true;
-        let is_relative = self.acme_ca_file.as_ref().is_some_and(|path| path.is_relative());
-        if self.host.address.replace(address).is_none() && self.backup.restore.is_none() && !is_relative {
+        self.sent_acme_ca = acme_ca_pem;
+        if self.host.address.replace(address).is_none() && self.backup.restore.is_none() {
             return Ok(());
         }
         Err(CliError::Usage {
-            what: "--on cannot be used with --address, --restore or a relative --acme-ca-file".to_owned(),
-            hint:
-                "give --network, restore on the host itself, or give the path that the file has on the hosts"
-                    .to_owned(),
+            what: "--on cannot be used with --address or --restore".to_owned(),
+            hint: "give --network in place of --address, and restore a backup on the host itself".to_owned(),
         })
+    }
+
+    /// Returns the certificates of `--acme-ca-file`.
+    pub(crate) fn acme_ca(&self) -> Result<Option<String>, CliError> {
+        match &self.sent_acme_ca {
+            Some(pem) => Ok(Some(pem.clone())),
+            None => self.acme_ca_file.as_deref().map(setup::acme_ca_pem).transpose(),
+        }
     }
 
     /// Makes the checks of `init` or `join` for a host with these `roles`, and changes nothing. Returns the host's name.
@@ -242,15 +256,7 @@ impl Init {
         let mut acme =
             Map::from_iter([("email".to_owned(), json!(email)), ("agreeToTerms".to_owned(), json!(true))]);
         acme.extend(self.acme_directory.iter().map(|url| ("directory".to_owned(), json!(url))));
-        if let Some(path) = &self.acme_ca_file {
-            let invalid = |error| CliError::Usage {
-                what: format!("invalid --acme-ca-file: {error}"),
-                hint: String::new(),
-            };
-            let certificates = flux_tls::pem::certificates(path).map_err(invalid)?;
-            let pem: String = certificates.iter().map(|der| flux_tls::pem::encode_certificate(der)).collect();
-            acme.insert("caFile".to_owned(), pem.into());
-        }
+        acme.extend(self.acme_ca()?.map(|pem| ("caFile".to_owned(), pem.into())));
         Ok(Shared { sealing_key, acme: Some(acme), ..Shared::default() })
     }
 }

@@ -6,7 +6,8 @@ use std::ffi::OsString;
 /// The hidden command that the result has.
 pub const COMMAND: &str = "on-hosts";
 
-const COMMANDS: [&str; 7] = ["init", "install", "describe", "exec", "uninstall", "upgrade", "hosts"];
+const COMMANDS: [&str; 8] =
+    ["init", "install", "describe", "exec", "uninstall", "upgrade", "backup", "hosts"];
 
 /// The flags that stay on this machine. Each takes a value.
 const LOCAL_FLAGS: &str = "--on --upload --env --env-file --package --network --roles \

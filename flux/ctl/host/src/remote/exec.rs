@@ -19,7 +19,7 @@ pub(super) async fn run(session: &Session<'_>, host: &wire::Host, words: &[Strin
     // The encoding keeps the words from the login shell.
     let argument = URL_SAFE_NO_PAD.encode(serde_json::to_vec(&execution).expect("the words are valid JSON"));
     let destination = ssh::destination(session, host).await;
-    let mut command = flux_session::ssh::command();
+    let mut command = flux_session::ssh::command(&destination).await;
     // A terminal on the host would mix standard error into a redirected output.
     command.arg(if io::stdin().is_terminal() && io::stdout().is_terminal() { "-t" } else { "-T" });
     command.args(["--", &destination]).args(SERVER.split(' ')).arg(format!("--exec={argument}"));

@@ -58,6 +58,7 @@ impl<'a> Package<'a> {
             let mut connection =
                 self.connect(session, &host.name, &ssh::destination(session, host).await).await?;
             connection.greet(session, host).await?;
+            connection.ask::<()>(session, &Request::CheckPackage).await?;
             connections.push(connection);
         }
         Ok(connections)
@@ -75,7 +76,7 @@ impl<'a> Package<'a> {
             hint: hint.to_owned(),
         };
         let command = format!(r#"sh -c 'eval "$0"' '{}'"#, SCRIPT.replace("BYTES", &self.bytes.to_string()));
-        let mut connection = Connection::open(session, host, destination, &command, Scope::Setup)?;
+        let mut connection = Connection::open(session, host, destination, &command, Scope::Setup).await?;
         let own: String = connection.send(session, tokio::io::empty()).await?;
         connection.is_greeted = true;
         if own.is_empty() {
@@ -119,7 +120,7 @@ pub(super) async fn install(
     connection: &mut Connection,
     host: &wire::Host,
 ) -> Result<Connection, CliError> {
-    connection.ask::<()>(session, &Request::InstallPackage { updates_lists: false }).await?;
+    connection.ask::<()>(session, &Request::InstallPackage).await?;
     connection.close(session).await;
     ssh::reconnect(session, host).await
 }

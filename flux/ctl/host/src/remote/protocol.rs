@@ -58,15 +58,20 @@ pub(crate) enum Request {
     ProbeVrrp,
     /// Stops keepalived until the next `hosts float`.
     StopVrrp,
-    /// Installs the package that has come with the connection. With `updates_lists`, `apt-get update` runs first.
-    InstallPackage { updates_lists: bool },
+    /// Makes a backup. The reply is its size and its [`Report`](super::backup::Report), and its bytes follow.
+    Backup,
+    /// Fails if the package that has come with the connection cannot be installed.
+    CheckPackage,
+    /// Installs that package.
+    InstallPackage,
+    /// Installs the packages that flux recommends, and warns of those that it cannot.
+    InstallRecommended,
     /// A step of `init --on`. It needs no greeting.
     Setup(SetupStep),
     /// Runs a command, and replies with its output. It comes last, and the end of the input interrupts it.
     Run { words: Vec<String>, is_json: bool, sent: Sent },
 }
 
-/// `words` are those of `init`.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) enum SetupStep {
@@ -74,13 +79,13 @@ pub(crate) enum SetupStep {
     Look,
     /// Fails if the machine cannot take this place, or has been set up with other flags. The reply is its name. Unless it
     /// `is_listed` in `--on`, only the flags for the whole cluster apply to it.
-    Check { words: Vec<String>, address: IpAddr, roles: Vec<String>, is_listed: bool },
+    Check { init: SentInit, address: IpAddr, roles: Vec<String>, is_listed: bool, is_founder: bool },
     /// Listens where the host will, until it is set up. The reply is its [`OpenPorts`].
     Listen { address: IpAddr, roles: Vec<String> },
     /// Connects to each target. The reply is the first that fails with the reason, or null.
     Reach { targets: Vec<SocketAddr> },
     /// Runs `join`, or without an invitation `init`.
-    Enter { words: Vec<String>, address: IpAddr, invitation: Option<String> },
+    Enter { init: SentInit, address: IpAddr, invitation: Option<String> },
     /// The reply is an invitation for one host. Without roles, it has the default ones.
     Invite { roles: Vec<String> },
     /// Removes a host whose `join` has not finished.
@@ -89,6 +94,15 @@ pub(crate) enum SetupStep {
     Access { token: Option<String>, name: String },
     /// The reply is the text of the private backup key, or null.
     BackupKey,
+}
+
+/// The `init` that a machine is to run.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct SentInit {
+    pub words: Vec<String>,
+    /// The certificates of `--acme-ca-file`, if the user's computer has that file.
+    pub acme_ca_pem: Option<String>,
 }
 
 /// What a machine is before `init --on` changes it.

@@ -11,8 +11,8 @@ mod access;
 mod network;
 mod plan;
 
-use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use flux_commands::doctor::{self, Doctor};
@@ -22,7 +22,7 @@ use ipnet::IpNet;
 
 use self::plan::{Place, Step};
 use super::package::Package;
-use super::protocol::{OpenPorts, Request, SetupStep, Survey};
+use super::protocol::{OpenPorts, Request, SentInit, SetupStep, Survey};
 use super::ssh::{Connection, SERVER, Scope};
 
 // The flags of `init --on` that stay on this machine.
@@ -58,20 +58,21 @@ pub(super) async fn run(
     name: Option<&str>,
 ) -> Result<(), CliError> {
     let package = flags.package.as_deref().map(Package::open).transpose()?;
+    let init = &SentInit { words: words.to_vec(), acme_ca_pem: read_acme_ca(words)? };
     // This fails now if there is no place for the context.
     let new_name = name.map_or_else(contexts::free_name, |name| Ok(name.to_owned()))?;
     let mut machines = Machines::default();
     for destination in parse_destinations(destinations)? {
         Box::pin(machines.look(session, &destination, package.as_ref())).await?;
     }
-    let (context, places) = Box::pin(machines.prepare(session, flags, words, name, package.as_ref()))
+    let (context, places) = Box::pin(machines.prepare(session, flags, init, name, package.as_ref()))
         .await
         .map_err(|error| conclude(session, error, "no host was changed"))?;
 
     if places.iter().any(|place| place.step == Step::Found) && !contexts::all().is_empty() {
         session.log("this is a new cluster; to add hosts to an existing one, list one of its hosts too, or give its --context");
     }
-    let entered = Box::pin(machines.enter(session, &places, flags, words)).await;
+    let entered = Box::pin(machines.enter(session, &places, flags, init)).await;
     let node =
         entered.map_err(|error| conclude(session, error, "repeat the command, which skips what is done"))?;
     let name = context.as_ref().map_or(new_name, |context| context.name.clone());
@@ -87,6 +88,23 @@ fn conclude(session: &Session<'_>, error: CliError, consequence: &str) -> CliErr
     let (code, _) = session.log_error(error);
     session.log(consequence);
     CliError::Exit(code)
+}
+
+/// Reads the file that `--acme-ca-file` names among the `words` of `init`. An absolute path that this machine lacks is one on the first
+/// host.
+fn read_acme_ca(words: &[String]) -> Result<Option<String>, CliError> {
+    let separate = words.windows(2).find(|pair| pair[0] == "--acme-ca-file").map(|pair| pair[1].as_str());
+    let given = separate.or_else(|| words.iter().find_map(|word| word.strip_prefix("--acme-ca-file=")));
+    given.map(Path::new).filter(|path| path.is_relative() || path.exists()).map(acme_ca_pem).transpose()
+}
+
+/// Returns only the certificates of the file that `--acme-ca-file` names.
+pub(crate) fn acme_ca_pem(path: &Path) -> Result<String, CliError> {
+    let certificates = flux_tls::pem::certificates(path).map_err(|error| CliError::Usage {
+        what: format!("invalid --acme-ca-file: {error}"),
+        hint: String::new(),
+    })?;
+    Ok(certificates.iter().map(|der| flux_tls::pem::encode_certificate(der)).collect())
 }
 
 fn parse_destinations(given: &[String]) -> Result<Vec<String>, CliError> {
@@ -126,7 +144,7 @@ impl Machines {
     ) -> Result<(), CliError> {
         let mut connection = match package {
             Some(package) => package.connect(session, destination, destination).await?,
-            None => Connection::open(session, destination, destination, SERVER, Scope::Setup)?,
+            None => Connection::open(session, destination, destination, SERVER, Scope::Setup).await?,
         };
         let survey = connection.ask(session, &Request::Setup(SetupStep::Look)).await?;
         connection.is_greeted = true;
@@ -140,7 +158,7 @@ impl Machines {
         &mut self,
         session: &Session<'_>,
         flags: &SetupFlags,
-        words: &[String],
+        init: &SentInit,
         name: Option<&str>,
         package: Option<&Package<'_>>,
     ) -> Result<(Option<Context>, Vec<Place>), CliError> {
@@ -148,16 +166,24 @@ impl Machines {
         if let Some(context) = &context {
             Box::pin(self.find_node(session, context, package)).await;
         }
-        let places = plan::decide(&self.surveys, context.as_ref(), &flags.roles, flags.network)?;
+        let network = match flags.network {
+            None => Box::pin(self.find_network(session)).await?,
+            given => given,
+        };
+        let places = plan::decide(&self.surveys, context.as_ref(), &flags.roles, network)?;
         let mut names = Vec::new();
-        for (index, Place { address, roles, .. }) in places.iter().enumerate() {
+        for (index, Place { address, roles, step }) in places.iter().enumerate() {
             let check = SetupStep::Check {
-                words: words.to_vec(),
+                init: init.clone(),
                 address: *address,
                 roles: roles.clone(),
                 is_listed: index < listed,
+                is_founder: *step == Step::Found,
             };
             names.push(self.ask(session, index, check).await?);
+            if package.is_some() && *step != Step::Stay {
+                self.connections[index].ask::<()>(session, &Request::CheckPackage).await?;
+            }
         }
         plan::check_names(&self.surveys, &places, &names)?;
         Box::pin(self.check_firewalls(session, &places)).await?;
@@ -195,6 +221,46 @@ impl Machines {
                 self.surveys.append(&mut other.surveys);
             }
         }
+    }
+
+    /// If the machines seem to share several networks, returns the only one on which they reach each other.
+    async fn find_network(&mut self, session: &Session<'_>) -> Result<Option<IpNet>, CliError> {
+        let mut networks = network::shared(&self.surveys);
+        if networks.len() < 2 {
+            return Ok(None);
+        }
+        for candidate in std::mem::take(&mut networks) {
+            let addresses = network::choose(&self.surveys, Some(candidate))?;
+            match self.first_failed_connection(session, &addresses).await? {
+                Some(why) => session.log(&format!("{candidate} does not connect the hosts: {why}")),
+                None => networks.push(candidate),
+            }
+        }
+        Ok(networks.first().copied().filter(|_| networks.len() == 1))
+    }
+
+    /// Connects from each machine to the `addresses` of the others, and describes the first failure.
+    async fn first_failed_connection(
+        &mut self,
+        session: &Session<'_>,
+        addresses: &[IpAddr],
+    ) -> Result<Option<String>, CliError> {
+        let mut listeners = Vec::new();
+        for (index, &address) in addresses.iter().enumerate() {
+            // This role has no fixed port, so the later checks find those free.
+            let listen = SetupStep::Listen { address, roles: vec!["services".to_owned()] };
+            let ports: OpenPorts = self.ask(session, index, listen).await?;
+            listeners.extend(ports.for_balancers.map(|port| SocketAddr::new(address, port)));
+        }
+        for (index, &own) in addresses.iter().enumerate() {
+            let targets = listeners.iter().copied().filter(|target| target.ip() != own).collect();
+            let failure: Option<(SocketAddr, String)> =
+                self.ask(session, index, SetupStep::Reach { targets }).await?;
+            if let Some((target, why)) = failure {
+                return Ok(Some(format!("{} cannot reach {target}: {why}", self.surveys[index].0)));
+            }
+        }
+        Ok(None)
     }
 
     /// Tests the connections from and to each new host.
@@ -243,14 +309,16 @@ impl Machines {
         session: &Session<'_>,
         places: &[Place],
         flags: &SetupFlags,
-        words: &[String],
+        init: &SentInit,
     ) -> Result<usize, CliError> {
         let mut new = Vec::from_iter((0..places.len()).filter(|index| places[*index].step != Step::Stay));
         new.sort_by_key(|index| places[*index].step != Step::Found);
-        for &index in new.iter().filter(|_| flags.package.is_some()) {
-            self.connections[index]
-                .ask::<()>(session, &Request::InstallPackage { updates_lists: true })
-                .await?;
+        for (connection, place) in self.connections.iter_mut().zip(places).filter(|_| flags.package.is_some())
+        {
+            if place.step != Step::Stay {
+                connection.ask::<()>(session, &Request::InstallPackage).await?;
+            }
+            connection.ask::<()>(session, &Request::InstallRecommended).await?;
         }
         let node = plan::inviting_node(&self.surveys).unwrap_or_else(|| new[0]);
         for index in new {
@@ -266,7 +334,7 @@ impl Machines {
             self.ask::<()>(
                 session,
                 index,
-                SetupStep::Enter { words: words.to_vec(), address: *address, invitation },
+                SetupStep::Enter { init: init.clone(), address: *address, invitation },
             )
             .await?;
         }

@@ -1,5 +1,6 @@
 //! The connection to one host. The user's SSH configuration applies, with its checks of host keys.
 
+use std::collections::VecDeque;
 use std::io;
 use std::process::Stdio;
 use std::time::Duration;
@@ -21,6 +22,10 @@ pub(super) const SERVER: &str = "registryctl over-ssh";
 /// How long `ssh` may take to exit once the exchange has ended, and then to close its standard error.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(50);
 const LAST_LINES_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// How much is kept of what a login prints before the first reply.
+const LOGIN_LINES_MAX: usize = 5;
+const LOGIN_LINE_BYTES_MAX: usize = 500;
 
 /// What the host's command may do. `sudo` can tell the two apart.
 #[derive(Clone, Copy)]
@@ -44,18 +49,28 @@ pub(crate) struct Connection {
     pub is_greeted: bool,
     child: Child,
     pipes: Option<Pipes>,
-    errors: Split<BufReader<ChildStderr>>,
+    errors: Errors,
+}
+
+/// The standard error of `ssh`.
+struct Errors {
+    lines: Split<BufReader<ChildStderr>>,
+    /// The likely cause if the host has refused the connection.
+    refusal_hint: Option<&'static str>,
 }
 
 struct Pipes {
     input: ChildStdin,
     output: BufReader<ChildStdout>,
+    /// The last lines of output, until the first reply. A cloud's image answers root's login with the name of the right user.
+    login_lines: Option<VecDeque<String>>,
 }
 
 /// Opens another connection to a host that an earlier one has verified, and that may have been changed since.
 pub(super) async fn reconnect(session: &Session<'_>, host: &wire::Host) -> Result<Connection, CliError> {
     let destination = destination(session, host).await;
-    let mut connection = Connection::open(session, &host.name, &destination, SERVER, Scope::Everything)?;
+    let mut connection =
+        Connection::open(session, &host.name, &destination, SERVER, Scope::Everything).await?;
     connection.is_greeted = true;
     Ok(connection)
 }
@@ -81,7 +96,7 @@ pub(crate) async fn connect(
     let command =
         if matches!(scope, Scope::Uploads) { "registryctl over-ssh --uploads-only" } else { SERVER };
     let mut connection =
-        Connection::open(session, label(host), &destination(session, host).await, command, scope)?;
+        Connection::open(session, label(host), &destination(session, host).await, command, scope).await?;
     // The errors of a first contact say that no host was changed.
     connection.is_greeted = matches!(scope, Scope::Step);
     connection.greet(session, host).await?;
@@ -122,7 +137,7 @@ pub(super) async fn destination(session: &Session<'_>, host: &wire::Host) -> Str
 
 impl Connection {
     /// Starts `remote_command` at `destination`. Messages call the machine `host`.
-    pub fn open(
+    pub async fn open(
         session: &Session<'_>,
         host: &str,
         destination: &str,
@@ -133,7 +148,7 @@ impl Connection {
             session.console.progress(&format!("connecting to {host}"));
             session.console.end_progress();
         }
-        let mut command = ssh::command();
+        let mut command = ssh::command(destination).await;
         // A package is compressed already, and a release is not.
         command.arg("-T").args((!matches!(scope, Scope::Setup)).then_some("-C"));
         // `ssh` joins the words again.
@@ -147,8 +162,11 @@ impl Connection {
             destination: destination.to_owned(),
             scope,
             is_greeted: false,
-            pipes: Some(Pipes { input, output: BufReader::new(output) }),
-            errors: BufReader::new(child.stderr.take().expect("it is piped")).split(b'\n'),
+            pipes: Some(Pipes { input, output: BufReader::new(output), login_lines: Some(VecDeque::new()) }),
+            errors: Errors {
+                lines: BufReader::new(child.stderr.take().expect("it is piped")).split(b'\n'),
+                refusal_hint: None,
+            },
             child,
         })
     }
@@ -176,13 +194,22 @@ impl Connection {
         session: &Session<'_>,
         mut data: impl AsyncRead + Unpin,
     ) -> Result<T, CliError> {
-        let exchange = async |Pipes { input, output }: &mut Pipes| {
-            tokio::io::copy(&mut data, input).await?;
-            input.flush().await?;
+        let exchange = async |Pipes { input, output, login_lines }: &mut Pipes| {
+            match tokio::io::copy(&mut data, input).await {
+                // The host's command has ended, and its output may say why.
+                Err(error) if error.kind() == io::ErrorKind::BrokenPipe && login_lines.is_some() => {}
+                sent => sent.and(input.flush().await)?,
+            }
             let (mut limited, mut line) = (output.take(LINE_BYTES_MAX), Vec::new());
             while limited.read_until(b'\n', &mut line).await? > 0 {
                 if let Some(at) = memchr::memmem::find(&line, REPLY_PREFIX.as_bytes()) {
+                    *login_lines = None;
                     return Ok(serde_json::from_slice(&line[at + REPLY_PREFIX.len()..])?);
+                }
+                if let Some(kept) = login_lines.as_mut().filter(|_| !line.trim_ascii().is_empty()) {
+                    line.truncate(LOGIN_LINE_BYTES_MAX);
+                    kept.push_back(String::from_utf8_lossy(line.trim_ascii()).into_owned());
+                    kept.drain(..kept.len().saturating_sub(LOGIN_LINES_MAX));
                 }
                 line.clear();
             }
@@ -226,6 +253,9 @@ impl Connection {
         match result {
             Ok(value) => Ok(value),
             Err(error) => {
+                for line in pipes.login_lines.iter().flatten() {
+                    session.log(&format!("{}: {line}", self.host));
+                }
                 let code = self.close(session).await;
                 Err(self.failure(session, code, &error))
             }
@@ -248,6 +278,7 @@ impl Connection {
             Some(SSH_FAILED) | None if !self.is_greeted => CliError::TimedOut {
                 what: format!("cannot reach {host} over SSH; no host was changed"),
                 hint: match self.scope {
+                    _ if let Some(hint) = self.errors.refusal_hint => hint.to_owned(),
                     Scope::Everything => {
                         format!(
                             "check that `{ssh}` works, or name the other hosts in --on",
@@ -297,9 +328,11 @@ impl Connection {
     }
 }
 
-async fn relay(session: &Session<'_>, host: &str, errors: &mut Split<BufReader<ChildStderr>>) {
-    while let Ok(Some(line)) = errors.next_segment().await {
+async fn relay(session: &Session<'_>, host: &str, errors: &mut Errors) {
+    while let Ok(Some(line)) = errors.lines.next_segment().await {
         let line = String::from_utf8_lossy(&line);
+        errors.refusal_hint =
+            errors.refusal_hint.or(ssh::refusal_hint(&line).filter(|_| line.starts_with("ssh:")));
         session.log(&format!("{host}: {}", line.strip_prefix("registryctl: ").unwrap_or(&line).trim_end()));
     }
 }

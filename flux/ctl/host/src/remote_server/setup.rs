@@ -20,7 +20,7 @@ use crate::config::invitation::Invitation;
 use crate::config::record::{GRPC_PORT, NODE, Origin, PEER_PORT, REST_PORT, Record, SERVICES};
 use crate::membership::init::Init;
 use crate::membership::remove;
-use crate::remote::protocol::{Access, Member, OpenPorts, SetupStep, Survey};
+use crate::remote::protocol::{Access, Member, OpenPorts, SentInit, SetupStep, Survey};
 use crate::servers::checks;
 use crate::system::changes::Changes;
 use crate::{Command, Parser};
@@ -46,9 +46,13 @@ impl Setup<'_> {
         let layout = self.layout;
         Ok(match step {
             SetupStep::Look => json!(Box::pin(self.look(session)).await?),
-            SetupStep::Check { words, address, roles, is_listed } => {
+            SetupStep::Check { init, address, roles, is_listed, is_founder } => {
                 checks::clock_is_set()?;
-                json!(self.init(&words, address)?.check(layout, roles, is_listed)?)
+                let init = self.init(init, address)?;
+                if is_founder && !layout.has(layout::RECORD) {
+                    init.acme_ca()?;
+                }
+                json!(init.check(layout, roles, is_listed)?)
             }
             SetupStep::Listen { address, roles } => {
                 let ports = self.listen(address, &roles).await;
@@ -57,9 +61,9 @@ impl Setup<'_> {
             SetupStep::Reach { targets } => {
                 json!(join_all(targets.into_iter().map(reach)).await.into_iter().flatten().next())
             }
-            SetupStep::Enter { words, address, invitation } => {
+            SetupStep::Enter { init, address, invitation } => {
                 self.listeners.clear();
-                let init = self.init(&words, address)?;
+                let init = self.init(init, address)?;
                 match invitation {
                     Some(invitation) => {
                         capture(session, &Command::Join(init.into_join(invitation)), true, self.parser)
@@ -120,11 +124,11 @@ impl Setup<'_> {
         Ok(survey)
     }
 
-    fn init(&self, words: &[String], address: IpAddr) -> Result<Box<Init>, CliError> {
-        let Some(Command::Init(mut init)) = parse(words, self.parser)? else {
+    fn init(&self, sent: SentInit, address: IpAddr) -> Result<Box<Init>, CliError> {
+        let Some(Command::Init(mut init)) = parse(&sent.words, self.parser)? else {
             return Err(CliError::Other("the request is not for `init`".to_owned()));
         };
-        init.take_place(address)?;
+        init.take_place(address, sent.acme_ca_pem)?;
         Ok(init)
     }
 

@@ -252,7 +252,14 @@ fn is_local_bridge(name: &str) -> bool {
 }
 
 fn addresses_on(is_wanted: impl Fn(&str) -> bool) -> Vec<OwnAddress> {
-    let usable = |interface: InterfaceAddress| {
+    let interfaces = Vec::from_iter(getifaddrs().into_iter().flatten());
+    // A further address can have a label such as `eth0:1`.
+    let device = |interface: &InterfaceAddress| interface.interface_name.split(':').next().map(str::to_owned);
+    let is_public = |interface: &InterfaceAddress| {
+        let ip = interface.address.and_then(|address| Some(address.as_sockaddr_in()?.ip()));
+        ip.is_some_and(|ip| !ip.is_link_local() && !flux_input::network::is_private(ip.into()))
+    };
+    let usable = |interface: &InterfaceAddress| {
         let address = interface.address.filter(|_| interface.flags.contains(InterfaceFlags::IFF_UP))?;
         let v4 =
             address.as_sockaddr_in().map(|v4| v4.ip()).filter(|ip| !ip.is_link_local()).map(IpAddr::from);
@@ -269,8 +276,10 @@ fn addresses_on(is_wanted: impl Fn(&str) -> bool) -> Vec<OwnAddress> {
             address,
             prefix_length: ones as u8,
             is_private: flux_input::network::is_private(address),
+            is_on_public_interface: interfaces
+                .iter()
+                .any(|other| device(other) == device(interface) && is_public(other)),
         })
     };
-    let interfaces = getifaddrs().into_iter().flatten();
-    interfaces.filter(|interface| is_wanted(&interface.interface_name)).filter_map(usable).collect()
+    interfaces.iter().filter(|interface| is_wanted(&interface.interface_name)).filter_map(usable).collect()
 }

@@ -59,6 +59,36 @@ impl Service<'_> {
         Ok(Some(definition))
     }
 
+    /// Gives `definition` the version of the last deploy. The host's files keep the version with which the service began.
+    pub(super) async fn show_deployed_version(
+        &self,
+        session: &mut Session<'_>,
+        definition: &mut Definition,
+    ) -> Result<(), CliError> {
+        let Some(stored) = self.stored_flags() else { return Ok(()) };
+        self.connect(session)?;
+        if let Some(deployed) = Box::pin(self.other_version(session, &stored)).await {
+            for (_, value) in definition.flags.iter_mut().filter(|(flag, _)| flag == "version") {
+                *value = Some(deployed.clone());
+            }
+        }
+        Ok(())
+    }
+
+    /// Puts the stored `--version` in place of that of the last deploy, which the service runs already. Naming it is no change.
+    pub(super) async fn keep_first_version(&self, session: &Session<'_>, flags: &mut RunFlags) {
+        let Some(stored) = self.stored_flags().filter(|_| flags.has("follow")) else { return };
+        let Some(first) = stored.values("version").last() else { return };
+        let given = flags.values("version").last().filter(|given| *given != first);
+        if given.is_some() && Box::pin(self.other_version(session, &stored)).await.as_deref() == given {
+            flags.replace("version", first);
+        }
+    }
+
+    fn stored_flags(&self) -> Option<RunFlags> {
+        RunFlags::of_file(self.name, &self.layout.read(&self.env).ok()??)
+    }
+
     /// Returns the definition in a text of `NAME.env`.
     pub(super) fn definition_in(&self, text: &str) -> Result<Definition, CliError> {
         let mut run = RunFlags::of_file(self.name, text)

@@ -48,7 +48,8 @@ pub(crate) async fn run(
     let settings = installed.settings_of(
         &service.last_version().or(installed.first_version().map(str::to_owned)).unwrap_or_default(),
     );
-    let definition = if *settings == installed.latest { definition } else { definition.with(settings) };
+    let mut definition = if *settings == installed.latest { definition } else { definition.with(settings) };
+    Box::pin(service.show_deployed_version(session, &mut definition)).await?;
     let mut notes = Vec::new();
     if !definition.is_exact {
         notes.push(

@@ -226,6 +226,9 @@ impl Service<'_> {
         if !given.grant.is_empty() {
             flags.set("pass-credentials");
         }
+        if given.site().is_none() {
+            Box::pin(self.keep_first_version(session, &mut flags)).await;
+        }
         let old = self.flags();
         self.require_own_volumes(&flags.check()?, old.as_deref())?;
         Box::pin(self.decide_nat(session, &mut flags, old.as_deref())).await?;
@@ -293,6 +296,7 @@ impl Service<'_> {
                 Box::pin(routes.share(session, self.layout)).await?;
             }
             routes.check(session).await?;
+            routes::require_policies(self.layout, wanted)?;
             if flags.has("internal") {
                 let stored = Box::pin(flux_supervisor::make_internal(&routes.client, &run, false)).await;
                 stored.map_err(|error| failed("cannot use --internal", &error))?;
@@ -329,6 +333,7 @@ impl Service<'_> {
         if !files.awaits_deploy
             && let UnitStatus::NotReady(reason) = self.status().await
         {
+            Box::pin(routes.rejection()).await.map_or(Ok(()), Err)?;
             return Err(CliError::TimedOut {
                 what: format!("{} is installed and keeps trying, but is not ready: {reason}", self.name),
                 hint: "check that this host has the service's address, that the registry is available, and that every \

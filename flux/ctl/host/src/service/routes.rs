@@ -2,16 +2,26 @@
 
 use std::time::Duration;
 
-use flux_client::{Client, RoutesChange, RoutesChanged};
+use flux_client::{Client, Code, RoutesChange, RoutesChanged};
 use flux_commands::certs;
+use flux_config::suggest;
 use flux_routes::StoredRoute;
 use flux_session::flags::routes::{command_for_options, is_host_taken};
-use flux_session::host::layout::{Layout, ROOT_TOKEN, failed};
+use flux_session::host::layout::{BALANCER_CONFIG, Layout, ROOT_TOKEN, failed};
 use flux_session::{CliError, Session};
 use tokio::time::Instant;
 
+use crate::config::differences::parse;
+use crate::config::record::{BALANCER, Record};
+
 /// How long `install` waits for the certificates of its routes. The balancers keep trying afterwards.
 const CERTIFICATE_WAIT: Duration = Duration::from_secs(20);
+
+/// How long a balancer may take to say why it does not serve a route.
+const REJECTION_WAIT: Duration = Duration::from_secs(2);
+
+const POLICY_HINT: &str =
+    "correct the route, or add its policy to `balancers` in flux.yaml, or to balancer.yaml on each host";
 
 const SHARE_HINT: &str = "use another host name, or add --share-host on a host that has a node, or first store the route with \
                           `registryctl service set SERVICE --add --share-host --route HOST/PATH`";
@@ -71,6 +81,23 @@ pub(super) fn require_same_options(
     Ok(())
 }
 
+/// Fails if this host's public balancer lacks a policy of the `wanted` routes. No copy would become ready.
+pub(super) fn require_policies(layout: &Layout, wanted: &[StoredRoute]) -> Result<(), CliError> {
+    let settings = parse(&layout.read(BALANCER_CONFIG)?.unwrap_or_default());
+    if !settings.is_object() || !Record::complete(layout)?.has(BALANCER) {
+        return Ok(());
+    }
+    let known =
+        Vec::from_iter(settings["policies"].as_object().into_iter().flatten().map(|(name, _)| name.as_str()));
+    let mut named = wanted.iter().flat_map(|route| &route.spec().policies).map(|name| name.value.as_str());
+    let Some(unknown) = named.find(|name| !known.contains(name)) else { return Ok(()) };
+    let guess = suggest::closest(unknown, &known).map(|name| format!("; did you mean {name:?}?"));
+    Err(CliError::Refused {
+        what: format!("this host's balancer has no policy {unknown:?}{}", guess.unwrap_or_default()),
+        hint: POLICY_HINT.to_owned(),
+    })
+}
+
 impl Routes<'_> {
     /// Names the service's other routes.
     pub(super) async fn mention_others(&self, session: &Session<'_>) {
@@ -95,6 +122,18 @@ impl Routes<'_> {
             return Ok(());
         }
         require_same_options(self.service, &stored(&self.client, self.service).await?, self.wanted)
+    }
+
+    /// Returns the error for routes that a balancer has reported it cannot serve.
+    pub(super) async fn rejection(&self) -> Option<CliError> {
+        let stored = self.send(self.change().dry_run()).await.ok()??;
+        let error = Box::pin(self.client.wait_for_routes(self.service, stored.revision, REJECTION_WAIT))
+            .await
+            .err()?;
+        (error.code() == Code::Precondition).then(|| CliError::Refused {
+            what: format!("{} is installed, but {error}", self.service),
+            hint: POLICY_HINT.to_owned(),
+        })
     }
 
     /// Stores the routes although their hosts belong to other services, which takes the root token of a node.

@@ -176,6 +176,13 @@ impl RunFlags {
         }
     }
 
+    /// Changes the value of a flag that is given.
+    pub(super) fn replace(&mut self, flag: &str, value: &str) {
+        for (_, old) in self.flags.iter_mut().filter(|(name, _)| name == flag) {
+            *old = Some(value.to_owned());
+        }
+    }
+
     /// Returns the flags as a command line.
     pub(super) fn options(&self) -> Vec<String> {
         self.flags.iter().flat_map(flag_words).collect()

@@ -51,13 +51,34 @@ pub(super) async fn require_previous(
     })
 }
 
+/// Fails if a node runs a later release than this program, because the cluster may then have a feature level that this one lacks.
+pub(crate) async fn require_no_later_node(session: &Session<'_>) -> Result<(), CliError> {
+    let own = own_release();
+    for (node, release) in of_nodes(session).await.unwrap_or_default() {
+        if let Some(release) = release.ok().filter(|release| *release > own) {
+            return Err(CliError::Refused {
+                what: format!(
+                    "the package has {own}, and the node {} runs {release}; no host was changed",
+                    node.name
+                ),
+                hint: "see \"Going back\" in /usr/share/doc/flux/docs/guides/upgrade.md".to_owned(),
+            });
+        }
+    }
+    Ok(())
+}
+
+fn own_release() -> Version {
+    Version::parse(env!("CARGO_PKG_VERSION")).expect("Cargo has checked the version")
+}
+
 /// Returns the names of the nodes that must be upgraded before the `units` can be.
 pub(super) async fn awaited_nodes(
     session: &Session<'_>,
     units: &[(String, &str)],
     limit: Duration,
 ) -> Result<Vec<String>, CliError> {
-    let installed = Version::parse(env!("CARGO_PKG_VERSION")).expect("Cargo has checked the version");
+    let installed = own_release();
     let mut changes_release = false;
     for (unit, program) in units {
         changes_release |= of_unit(unit, program).await?.is_some_and(|release| release < installed);

@@ -152,12 +152,14 @@ async fn read_hosts(
 
 /// Returns `None` if `ssh` fails. Its messages go to standard error.
 async fn read_host(destination: &str) -> Result<Option<HostFiles>, CliError> {
-    let mut command = ssh::command();
+    let mut command = ssh::command(destination).await;
     command.args(["-T", "--", destination, "cat"]).args([CLIENT_ENV, CA].map(|path| format!("/{path}")));
     let process = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn();
     let process = process.map_err(|error| CliError::Other(ssh::not_started(&error)))?;
-    let output = match timeout(READ_TIMEOUT, process.wait_with_output()).await {
-        Ok(Ok(output)) if output.status.code() != Some(ssh::SSH_FAILED) => output.stdout,
+    let (code, output) = match timeout(READ_TIMEOUT, process.wait_with_output()).await {
+        Ok(Ok(output)) if output.status.code() != Some(ssh::SSH_FAILED) => {
+            (output.status.code(), output.stdout)
+        }
         _ => return Ok(None),
     };
     let text = flux_input::file::text_lossy(&output);
@@ -172,6 +174,14 @@ async fn read_host(destination: &str) -> Result<Option<HostFiles>, CliError> {
             ca_pem: text[text.find("-----BEGIN")?..].trim().to_owned(),
         })
     };
+    // `cat` exits with 0 or 1. A cloud's image answers root's login with the name of the right user.
+    if !matches!(code, Some(0 | 1)) {
+        let last = text.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("no output");
+        return Err(CliError::Refused {
+            what: format!("{destination} runs no command: {last}"),
+            hint: "give --ssh a user that has a shell there".to_owned(),
+        });
+    }
     parse().map(Some).ok_or_else(|| CliError::NotFound {
         what: format!(
             "{destination} is not a host of a cluster: it lacks /{CA}, or {ADDRESS_VARIABLE} in /{CLIENT_ENV}"

@@ -1,30 +1,29 @@
 //! Carries a client's connections to the nodes through SSH.
 //!
-//! A command logs in to each host at most once, because firewalls limit the rate of logins. That `ssh` is a control master, and
-//! each connection is an `ssh -W` that shares it. All of them end with their standard input, even if this process is killed.
+//! Each connection is an `ssh -W` on the host's [shared connection](super::sharing). It ends with its standard input, even if this
+//! process is killed.
 
 use std::collections::BTreeMap;
-use std::fs::{File, Permissions};
-use std::io;
+use std::fs::File;
+use std::io::{self, Write};
 use std::net::{IpAddr, SocketAddr};
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::{FileExt, PermissionsExt};
+use std::os::unix::fs::FileExt;
 use std::os::unix::net::UnixStream;
-use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use flux_client::internal::{Duplex, Tunnel};
 use flux_input::command;
+use flux_input::file::Streams;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
-use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, timeout};
 
 use super::Destinations;
+use super::sharing::SharedConnection;
 
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(30);
 /// A login that is pending for this long may be why a command has failed.
@@ -32,8 +31,9 @@ const SLOW_LOGIN: Duration = Duration::from_secs(3);
 /// The least time between two logins to one host. Frequent failures could get this machine banned.
 const LOGIN_INTERVAL: Duration = Duration::from_secs(15);
 
-/// The line that the host echoes once the login is complete.
-const PROBE: &str = "flux-tunnel\n";
+/// The least time between two logins of this user that ask a host why it does not forward a connection.
+const INQUIRY_INTERVAL: Duration = Duration::from_secs(60);
+
 /// The most that is read of what a login script prints, and of the messages of `ssh`.
 const OUTPUT_BYTES_MAX: usize = 64 << 10;
 
@@ -55,17 +55,9 @@ struct State {
 #[derive(Debug)]
 struct Login {
     began: Instant,
-    /// The standard error of its `ssh`.
+    /// What its `ssh` processes have printed.
     messages: File,
-    master: Shared<BoxFuture<'static, Option<Master>>>,
-}
-
-#[derive(Clone, Debug)]
-enum Master {
-    /// The user's configuration shares connections, and has one open.
-    Users,
-    /// The directory of the socket.
-    Own(Arc<TempDir>),
+    master: Shared<BoxFuture<'static, Option<SharedConnection>>>,
 }
 
 impl SshTunnel {
@@ -83,19 +75,22 @@ impl SshTunnel {
     /// Describes each login that has failed, and each host that refuses to forward connections.
     pub fn failures(&self) -> Vec<String> {
         let describe = |(destination, login): (&String, &Login)| {
-            let mut bytes = vec![0; OUTPUT_BYTES_MAX];
-            let length = login.messages.read_at(&mut bytes, 0).unwrap_or(0);
-            let messages = String::from_utf8_lossy(&bytes[..length]);
+            let messages = login.messages();
             match login.master.peek() {
-                None => (login.began.elapsed() >= SLOW_LOGIN).then(|| format!("the SSH login to {destination} has not completed")),
-                Some(None) => Some(format!(
-                    "cannot log in to {destination}: {}; `{ssh}` must work without a prompt",
-                    messages.lines().last().unwrap_or("no response").trim_end_matches(['.', '\r']),
-                    ssh = command!("ssh {}", destination),
-                )),
-                Some(Some(_)) => messages
-                    .contains("administratively prohibited")
-                    .then(|| format!("{destination} refuses to forward connections; set `AllowTcpForwarding local` for its sshd")),
+                None => (login.began.elapsed() >= SLOW_LOGIN)
+                    .then(|| format!("the SSH login to {destination} has not completed")),
+                Some(None) => {
+                    let last = messages.lines().map(str::trim).rfind(|line| !line.is_empty());
+                    let why = last.unwrap_or("no response").trim_end_matches('.');
+                    let usual = format!("`{}` must work without a prompt", command!("ssh {}", destination));
+                    Some(format!("cannot log in to {destination}: {why}; {}", super::refusal_hint(why).unwrap_or(&usual)))
+                }
+                Some(Some(_)) => login.prohibited().is_some().then(|| {
+                    format!(
+                        "{destination} refuses to forward connections; its sshd needs `AllowTcpForwarding local` and \
+                         `DisableForwarding no`, and the key must not have `restrict` or `no-port-forwarding`"
+                    )
+                }),
             }
         };
         self.state().logins.iter().filter_map(describe).collect()
@@ -109,11 +104,15 @@ impl SshTunnel {
         )
     }
 
-    /// Ends all processes of the tunnel.
+    /// Ends all connections of the tunnel. The logins remain for the next command.
     pub async fn close(&self) {
         let closed = std::mem::replace(&mut *self.state(), State { is_closed: true, ..State::default() });
         for mut process in closed.processes {
             let _ = process.kill().await; // it may have ended already
+        }
+        // A correction of sshd's settings applies only to a new login.
+        for master in closed.logins.values().filter_map(Login::prohibited) {
+            master.stop().await;
         }
     }
 
@@ -135,7 +134,7 @@ impl SshTunnel {
     }
 
     /// Returns the login to `destination`, and starts one unless it is open or has just been tried.
-    fn master(&self, destination: &str) -> io::Result<Shared<BoxFuture<'static, Option<Master>>>> {
+    fn master(&self, destination: &str) -> io::Result<Shared<BoxFuture<'static, Option<SharedConnection>>>> {
         let mut state = self.state();
         let is_current = |login: &&Login| {
             login.master.peek().is_none() || login.is_open() || login.began.elapsed() < LOGIN_INTERVAL
@@ -144,8 +143,13 @@ impl SshTunnel {
             return Ok(login.master.clone());
         }
         let messages = tempfile::tempfile()?;
-        let (tunnel, target, errors) = (self.clone(), destination.to_owned(), messages.try_clone()?);
-        let login = async move { timeout(LOGIN_TIMEOUT, tunnel.log_in(&target, errors)).await.ok()?.ok() };
+        let (target, mut errors) = (destination.to_owned(), messages.try_clone()?);
+        let login = async move {
+            log_in(&target, &errors).await.unwrap_or_else(|error| {
+                let _ = writeln!(errors, "{error}"); // the login counts as failed in any case
+                None
+            })
+        };
         let master = login.boxed().shared();
         // The login goes on while no connection waits for it.
         tokio::spawn(master.clone());
@@ -156,62 +160,24 @@ impl SshTunnel {
         Ok(master)
     }
 
-    async fn log_in(&self, destination: &str, messages: File) -> io::Result<Master> {
-        let mut check = background_ssh();
-        check.args(["-O", "check", "--", destination]).stdin(Stdio::null()).stdout(Stdio::null());
-        match check.status().await {
-            Ok(status) if status.success() => return Ok(Master::Users),
-            Ok(_) => {}
-            Err(error) => {
-                return messages.write_all_at(super::not_started(&error).as_bytes(), 0).and(Err(error));
-            }
-        }
-        // The path of a socket has at most about 100 bytes, which TMPDIR may exceed.
-        let mut builder = tempfile::Builder::new();
-        let directory =
-            builder.prefix("flux-ssh").permissions(Permissions::from_mode(0o700)).tempdir_in("/tmp")?;
-        let mut command = background_ssh();
-        command.args([
-            "-T",
-            "-o",
-            "ControlMaster=yes",
-            "-o",
-            "ControlPersist=no",
-            "-o",
-            "LogLevel=INFO",
-            "-S",
-        ]);
-        command.arg(socket(&directory)).args(["--", destination, "cat"]);
-        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(messages).spawn()?;
-        let output = process.stdout.take().expect("it is piped");
-        process.stdin.as_mut().expect("it is piped").write_all(PROBE.as_bytes()).await?;
-        self.adopt(process)?;
-        let (mut output, mut line) = (BufReader::new(output).take(OUTPUT_BYTES_MAX as u64), Vec::new());
-        while !line.ends_with(PROBE.as_bytes()) {
-            if output.read_until(b'\n', &mut line).await? == 0 {
-                return Err(io::ErrorKind::UnexpectedEof.into());
-            }
-        }
-        Ok(Master::Own(Arc::new(directory)))
-    }
-
     async fn forward(&self, host: &str, port: u16) -> io::Result<tokio::net::UnixStream> {
         let node: IpAddr = host.trim_matches(['[', ']']).parse().map_err(io::Error::other)?;
         let destination = self.destination_of(node).expect("a tunnel has a destination");
         let master = self.master(destination)?.await;
-        let mut command = background_ssh();
-        match master.ok_or_else(|| io::Error::other(format!("cannot log in to {destination} with SSH")))? {
-            Master::Users => &mut command,
-            Master::Own(directory) => command.arg("-S").arg(socket(&directory)),
-        };
-        command.args([
-            "-o",
-            "ControlMaster=no",
-            "-W",
-            &SocketAddr::new(node, port).to_string(),
-            "--",
-            destination,
-        ]);
+        let master =
+            master.ok_or_else(|| io::Error::other(format!("cannot log in to {destination} with SSH")))?;
+        let forward = ["-W", &SocketAddr::new(node, port).to_string(), "--", destination];
+        let (mut command, mut was_refused) = (in_background(master.using_command()), false);
+        if let Some(login) = self.state().logins.get(destination) {
+            was_refused = login.was_refused();
+            if login.messages.metadata()?.len() < OUTPUT_BYTES_MAX as u64 {
+                command.stderr(login.messages.try_clone()?);
+            }
+        }
+        if was_refused {
+            ask_why(&master, &forward)?;
+        }
+        command.args(forward);
         let (near, far) = UnixStream::pair()?;
         self.adopt(command.stdin(OwnedFd::from(far.try_clone()?)).stdout(OwnedFd::from(far)).spawn()?)?;
         near.set_nonblocking(true)?;
@@ -243,22 +209,67 @@ impl Tunnel for SshTunnel {
 
 impl Login {
     fn is_open(&self) -> bool {
-        match self.master.peek() {
-            Some(Some(Master::Users)) => true,
-            // A master removes its socket when it loses the connection.
-            Some(Some(Master::Own(directory))) => socket(directory).exists(),
-            Some(None) | None => false,
-        }
+        self.master.peek().is_some_and(|master| master.as_ref().is_some_and(SharedConnection::has_socket))
+    }
+
+    /// Returns whether the host has not forwarded a connection, as when its node is stopped.
+    fn was_refused(&self) -> bool {
+        self.messages().contains("forwarding request failed")
+    }
+
+    /// Returns the connection if the host's sshd does not allow it to forward.
+    fn prohibited(&self) -> Option<&SharedConnection> {
+        let master = self.master.peek()?.as_ref().filter(|_| self.was_refused())?;
+        let answer = flux_input::file::read(&master.answer_file(), 1, Streams::Refuse).ok()?;
+        String::from_utf8_lossy(&answer).contains("administratively prohibited").then_some(master)
+    }
+
+    fn messages(&self) -> String {
+        let mut bytes = vec![0; OUTPUT_BYTES_MAX];
+        let length = self.messages.read_at(&mut bytes, 0).unwrap_or(0);
+        String::from_utf8_lossy(&bytes[..length]).into_owned()
     }
 }
 
-fn socket(directory: &TempDir) -> PathBuf {
-    directory.path().join("master")
+/// Opens the shared connection, unless it is open. Returns `None` if that fails for a reason that `ssh` has written to `messages`.
+async fn log_in(destination: &str, messages: &File) -> io::Result<Option<SharedConnection>> {
+    let shared = SharedConnection::find(destination).await.map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => io::Error::other(super::not_started(&error)),
+        _ => error,
+    })?;
+    let lock = shared.lock(LOGIN_TIMEOUT).await?;
+    if shared.responds().await {
+        return Ok(Some(shared));
+    }
+    // The login outlasts this command, because the host has counted it, and the next command would only begin another. It holds the lock
+    // as its standard input.
+    let mut process = in_background(shared.opening_command())
+        .args(["-T", "-C", "--", destination, "true"])
+        .stdin(lock)
+        .stdout(messages.try_clone()?)
+        .stderr(messages.try_clone()?)
+        .kill_on_drop(false)
+        .spawn()?;
+    match timeout(LOGIN_TIMEOUT, process.wait()).await {
+        Ok(status) => Ok(status?.success().then_some(shared)),
+        Err(_) => process.kill().await.map(|()| None),
+    }
+}
+
+/// Tries `forward` with a login of its own, because a shared connection does not pass on the reason for a refusal.
+fn ask_why(master: &SharedConnection, forward: &[&str]) -> io::Result<()> {
+    let path = master.answer_file();
+    let age = path.metadata().and_then(|file| file.modified()).ok().and_then(|time| time.elapsed().ok());
+    if age.is_some_and(|age| age < INQUIRY_INTERVAL) {
+        return Ok(());
+    }
+    let mut command = in_background(super::unshared_command());
+    command.args(["-S", "none"]).args(forward).stdin(Stdio::null()).stdout(Stdio::null());
+    command.stderr(File::create(path)?).kill_on_drop(false).spawn().map(drop)
 }
 
 /// Several run at once, so they must ask no questions. Ctrl-C does not reach them, because the command may still need them.
-fn background_ssh() -> Command {
-    let mut command = super::command();
-    command.args(["-o", "BatchMode=yes"]).stderr(Stdio::null()).process_group(0);
+fn in_background(mut command: Command) -> Command {
+    command.args(["-o", "BatchMode=yes", "-o", "LogLevel=INFO"]).stderr(Stdio::null()).process_group(0);
     command
 }

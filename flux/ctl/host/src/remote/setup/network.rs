@@ -1,5 +1,6 @@
 //! Chooses the address at which the other hosts reach each new one. Does no I/O.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use flux_session::CliError;
@@ -15,6 +16,26 @@ pub(super) fn parse(text: &str) -> Result<IpNet, &'static str> {
         .map_err(|_| "expected a network such as 10.0.0.0/16")
 }
 
+/// Returns the private networks on which every machine has an address. Those of IPv6 count only if there is none of IPv4.
+pub(super) fn shared(machines: &[(String, Survey)]) -> Vec<IpNet> {
+    let all = Vec::from_iter(machines.iter().map(|(_, survey)| candidates(survey, machines)));
+    [true, false]
+        .map(|is_v4| shared_by(&all, is_v4))
+        .into_iter()
+        .find(|found| !found.is_empty())
+        .unwrap_or_default()
+}
+
+fn shared_by(all: &[Vec<OwnAddress>], is_v4: bool) -> Vec<IpNet> {
+    let usable = all[0].iter().filter(|own| own.is_private && own.address.is_ipv4() == is_v4);
+    let networks = usable.filter_map(|own| IpNet::new(own.address, own.prefix_length).ok());
+    // A single address, as of an overlay network, is not a network that a lone host could share later.
+    let networks = networks.filter(|network| network.prefix_len() < network.max_prefix_len());
+    let is_shared =
+        |network: &IpNet| all.iter().all(|own| own.iter().any(|own| network.contains(&own.address)));
+    BTreeSet::from_iter(networks.map(|network| network.trunc()).filter(is_shared)).into_iter().collect()
+}
+
 /// Returns an address for each machine. A machine that has been set up keeps its own.
 pub(super) fn choose(machines: &[(String, Survey)], wanted: Option<IpNet>) -> Result<Vec<IpAddr>, CliError> {
     let all = Vec::from_iter(machines.iter().map(|(_, survey)| candidates(survey, machines)));
@@ -26,7 +47,8 @@ pub(super) fn choose(machines: &[(String, Survey)], wanted: Option<IpNet>) -> Re
     let within =
         |network: IpNet| pick_all(&|own| own.iter().map(|own| own.address).find(|own| network.contains(own)));
     let listing = |index: usize| {
-        let own = Vec::from_iter(all[index].iter().map(|own| own.address.to_string()));
+        let own =
+            Vec::from_iter(all[index].iter().map(|own| format!("{}/{}", own.address, own.prefix_length)));
         format!(
             "{} has {}",
             machines[index].0,
@@ -42,19 +64,15 @@ pub(super) fn choose(machines: &[(String, Survey)], wanted: Option<IpNet>) -> Re
 
     for is_v4 in [true, false] {
         let is_usable = |own: &&OwnAddress| own.is_private && own.address.is_ipv4() == is_v4;
-        let networks =
-            all[0].iter().filter(is_usable).filter_map(|own| IpNet::new(own.address, own.prefix_length).ok());
-        let is_shared =
-            |network: &IpNet| all.iter().all(|own| own.iter().any(|own| network.contains(&own.address)));
-        // A single address, as of an overlay network, is not a network that a lone host could share later.
-        let mut shared =
-            Vec::from_iter(networks.filter(|it| it.prefix_len() < it.max_prefix_len()).map(|it| it.trunc()));
-        shared.retain(is_shared);
-        shared.dedup();
+        let shared = shared_by(&all, is_v4);
+        // A private address beside the public one leads to the provider's gateway, as the anchor address of DigitalOcean does.
+        let is_apart = |own: &&OwnAddress| is_usable(own) && !own.is_on_public_interface;
         // Some clouds give each machine a prefix of its own, or each zone a subnet.
         let chosen = match shared[..] {
             [network] => within(network),
-            _ => pick_all(&|own| only(own.iter().filter(is_usable))),
+            _ => pick_all(&|own| {
+                only(own.iter().filter(is_usable)).or_else(|| only(own.iter().filter(is_apart)))
+            }),
         };
         match chosen {
             Ok(addresses) => return Ok(addresses),
@@ -68,14 +86,21 @@ pub(super) fn choose(machines: &[(String, Survey)], wanted: Option<IpNet>) -> Re
     {
         return Ok(vec![address]);
     }
+    let flags = Vec::from_iter(shared(machines).iter().map(|network| format!("--network {network}")));
+    let hint = if !flags.is_empty() {
+        format!("give {}", flags.join(" or "))
+    } else if all.iter().flatten().any(|own| own.is_private) {
+        "give --network with a range that has one address of each host, such as 10.0.0.0/8".to_owned()
+    } else {
+        "give the hosts a private network, or use their public IPv4 addresses with --network 0.0.0.0/0"
+            .to_owned()
+    };
     Err(CliError::Usage {
         what: format!(
             "cannot tell on which private network the hosts reach each other: {}",
             Vec::from_iter((0..all.len()).map(listing)).join("; ")
         ),
-        hint:
-            "name it, as in --network 10.0.0.0/16; --network 0.0.0.0/0 takes each host's first IPv4 address"
-                .to_owned(),
+        hint,
     })
 }
 
@@ -102,12 +127,17 @@ fn only<'a>(mut addresses: impl Iterator<Item = &'a OwnAddress>) -> Option<IpAdd
 mod tests {
     use super::*;
 
-    /// Each machine is a list of addresses with their prefix lengths.
+    /// Each machine is a list of addresses with their prefix lengths. A `+` marks one on the interface of the public address.
     fn chosen(machines: &[&str], wanted: Option<&str>) -> String {
         let address = |text: &str| {
-            let network: IpNet = text.parse().unwrap();
+            let network: IpNet = text.trim_start_matches('+').parse().unwrap();
             let is_private = !text.starts_with("203.") && !text.starts_with("2001:");
-            OwnAddress { address: network.addr(), prefix_length: network.prefix_len(), is_private }
+            OwnAddress {
+                address: network.addr(),
+                prefix_length: network.prefix_len(),
+                is_private,
+                is_on_public_interface: text.starts_with('+'),
+            }
         };
         let survey =
             |text: &str| Survey { addresses: text.split(' ').map(address).collect(), ..Survey::default() };
@@ -115,7 +145,10 @@ mod tests {
             Vec::from_iter(machines.iter().zip('a'..).map(|(text, name)| (name.to_string(), survey(text))));
         match choose(&machines, wanted.map(|text| parse(text).unwrap())) {
             Ok(addresses) => Vec::from_iter(addresses.iter().map(IpAddr::to_string)).join(" "),
-            Err(error) => error.explain(&[]).1,
+            Err(error) => {
+                let (_, what, hint) = error.explain(&[]);
+                format!("{what}; {hint}")
+            }
         }
     }
 
@@ -134,6 +167,12 @@ mod tests {
             (&["203.0.113.1/24 fd00::1/64", "203.0.113.2/24 fd00::2/64"], None, "fd00::1 fd00::2"),
             (&["203.0.113.1/24 2001:db8::1/64"], None, "203.0.113.1"),
             (&["203.0.113.1/24 10.0.0.1/32"], None, "10.0.0.1"),
+            (&["203.0.113.1/24 +10.19.0.5/16 10.110.0.2/20"], None, "10.110.0.2"),
+            (
+                &["203.0.113.1/24 +10.19.0.5/16 10.110.0.2/20", "+10.20.0.6/16 10.120.0.2/20"],
+                None,
+                "10.110.0.2 10.120.0.2",
+            ),
             (&two_networks, None, "cannot tell"),
             (&two_networks, Some("10.1.0.1/16"), "10.1.0.1 10.1.0.2"),
             (&two_networks, Some("10.2.0.0/16"), "a has no address"),
@@ -143,5 +182,6 @@ mod tests {
             let result = chosen(machines, wanted);
             assert!(result.starts_with(expected), "{machines:?} {wanted:?}: {result}");
         }
+        assert!(chosen(&two_networks, None).ends_with("give --network 10.0.0.0/24 or --network 10.1.0.0/24"));
     }
 }
