@@ -239,7 +239,7 @@ impl<'a> ServicePlan<'a> {
                             .to_owned(),
                     });
                 }
-                self.packed = Some(packed).filter(|_| self.deploys || self.is_new || !is_on_a_host);
+                self.packed = (self.deploys || self.is_new || !is_on_a_host).then_some(packed);
             }
         }
         for install in &self.installs {
