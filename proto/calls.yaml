@@ -425,6 +425,34 @@ Placements.ListUnservedRoutes:
   rest:
     GET /v1/unserved-routes: { id: listUnservedRoutes, summary: List the routes without an instance, errors: [409] }
 
+Jobs.GetJob:
+  label: get_job
+  grant: read
+  limit: none
+  sdk: { label: deploys, retry: read }
+  rest:
+    GET /v1/services/{service}/job: { id: getJob, summary: Get a job and its runs, errors: [409] }
+
+Jobs.RequestRun:
+  label: request_run
+  grant: deploy
+  limit: none
+  sdk: { label: deploys, retry: safe }
+  rest:
+    POST /v1/services/{service}/job/runs: { id: requestRun, summary: Run a job now, errors: [409] }
+
+Jobs.ClaimRun:
+  label: claim_run
+  grant: register
+  limit: none
+  sdk: { label: deploys, retry: safe }
+  rest:
+    PUT /v1/services/{service}/job/claims/{claim}:
+      id: claimRun
+      summary: Take, keep or end a run of a job
+      required: [step, host, schedule, ttl_ms]
+      errors: [409]
+
 Availability.ListServiceStates:
   label: list_service_states
   grant: visible

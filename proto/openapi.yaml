@@ -29,6 +29,7 @@ document:
     - { name: Rollouts, description: Deploys of a version. }
     - { name: DeployCommands, description: The commands that run before a deploy. }
     - { name: Placements, description: The hosts that should run each service. }
+    - { name: Jobs, description: Scheduled jobs and their runs. }
     - { name: Owners, description: "What only the owner of an instance does." }
     - { name: Availability, description: "What depends on a host, and which balancers are absent." }
     - { name: Logs, description: The output of programs. }
@@ -153,6 +154,11 @@ fields:
   RestartServiceRequest.service: *name
   RestartServiceRequest.hold_ms: *day
   AbortCommandRequest.service: *name
+  GetJobRequest.service: *name
+  RequestRunRequest.service: *name
+  ClaimRunRequest.service: *name
+  ClaimRunRequest.host: *name
+  ClaimRunRequest.ttl_ms: { minimum: 10000, maximum: 3600000 }
   RemovePlacementRequest.service: *name
   RemovePlacementRequest.host: *name
   StartDeployRequest.standby_ms: *day
@@ -183,6 +189,9 @@ fields:
   ListLossesRequest.service: *label
   ListLossesRequest.hosts: { maxItems: 256, items: *name }
   RestartServiceRequest.request_id: *label
+  RequestRunRequest.request_id: { maxLength: 64, pattern: *printable }
+  ClaimRunRequest.claim: { minLength: 1, maxLength: 64, pattern: *printable }
+  ClaimRunRequest.version: *label
   ListInstancesRequest.service: *label
   WatchOpen.service: *label
   Selector.service: *label
@@ -210,6 +219,8 @@ fields:
   RollBackDeployRequest.why: *short
   RestartServiceRequest.by: *short
   RestartServiceRequest.why: *short
+  RequestRunRequest.by: *short
+  RequestRunRequest.why: *short
   AbortCommandRequest.by: *short
   AbortCommandRequest.why: *short
   RemovePlacementRequest.by: *short

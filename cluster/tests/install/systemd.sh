@@ -19,6 +19,7 @@ scripts=(
     closed_ports.py
     cloud_hosts.py
     balancer_settings.py
+    jobs.py
 )
 
 packages=$(realpath "${1:?usage: $0 PACKAGE_DIRECTORY [SCRIPT...]}")

@@ -4,6 +4,7 @@ mod availability;
 mod barriers;
 mod follow;
 mod internal;
+mod jobs;
 mod logs;
 mod rotation;
 mod run;

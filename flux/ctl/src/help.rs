@@ -31,6 +31,7 @@ const COMMAND_GROUPS: [(&str, &[(&str, &str)]); 6] = [
             ("deploys", "List the running and recent deploys"),
             ("promote", "Send all requests to the new version of a deploy now"),
             ("service", "Change the routes and settings of a service, or pause it"),
+            ("job", "Run a scheduled job now, or list its runs"),
             ("routes", "List the routes"),
             ("certs", "List or renew the automatic HTTPS certificates"),
             ("describe", "Print the flux.yaml of the cluster, or one service's `install`"),
@@ -110,7 +111,18 @@ const FLAG_GROUPS: [(&str, &[&str]); 9] = [
     ("Hosts", &["on", "upload", "dry-run"]),
     (
         "Program",
-        &["port", "copies", "directory", "env", "env-file", "unset-env", "restart", "capture", "no-capture"],
+        &[
+            "port",
+            "schedule",
+            "copies",
+            "directory",
+            "env",
+            "env-file",
+            "unset-env",
+            "restart",
+            "capture",
+            "no-capture",
+        ],
     ),
     (
         "Routes and calls",

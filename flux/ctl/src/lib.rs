@@ -35,8 +35,7 @@ const ENDPOINT_DEFAULT_TLS: &str = "https://127.0.0.1:8081";
 /// Returns the URLs of a local cluster's nodes. If there are any, they replace the default endpoint.
 type LocalNodes = fn() -> Vec<String>;
 
-/// The command line of flux. It sets up hosts, runs services behind load balancers, and deploys new versions without
-/// dropping a request.
+/// Sets up the hosts of flux, and deploys services without dropping a request.
 #[derive(Debug, Parser)]
 #[command(name = "registryctl", version = flux_runtime::version(), after_help = help::EXIT_CODES)]
 struct Args {

@@ -80,6 +80,7 @@ fn search(bug: Bug) -> Option<Search> {
         Bug::OrderNotInherited => return Some(Search::Site("Ordered")),
         Bug::BusyCopyReplaced => return Some(Search::Site("Replaced")),
         Bug::StopFirstForgotten => return Some(Search::Site("Alone")),
+        Bug::TimeNotCovered | Bug::RunOutlivesClaim => return Some(Search::Site("Once")),
         // These bugs prove the rules of the site test.
         Bug::KeyWriteDropped
         | Bug::UncountedPicks

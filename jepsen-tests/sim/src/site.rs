@@ -6,6 +6,7 @@
 //! sandbox     makes one of them deterministic
 //! play        the course of a run, and its faults
 //! scenes      the rare sequences that end a run
+//! jobs        a scheduled job, with its own hosts and rule
 //! operator    the commands, with `orders` for copies and hosts
 //! unit        runs a supervisor as systemd does, on a `machine`
 //! proxy       runs a balancer, and sends it requests
@@ -15,6 +16,7 @@
 
 mod absences;
 mod hangs;
+mod jobs;
 mod links;
 mod machine;
 mod operator;

@@ -3,6 +3,7 @@
 //! These are not the generated messages, because their JSON is a format of its own: rows store some of them, a node forwards
 //! them to the leader, and a supervisor passes its assignment to its successor. Each of those may be of another release.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -21,6 +22,8 @@ pub const HANGS_PERIOD: Duration = Duration::from_hours(24);
 pub const JOB_TIME_MAX: Duration = Duration::from_mins(10);
 /// How long a program that cannot run twice may take to save its data, unless a flag sets another time.
 pub const SAVE_TIME_MAX: Duration = Duration::from_secs(90);
+/// The limits of the silence after which a run of a job is lost. A run must survive a change of leader.
+pub const RUN_TTLS: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_hours(1);
 /// The limit of [`SupervisorState::health`]. A supervisor has up to 32 slots, each with up to four copies that are checked.
 const HEALTH_ENTRIES_MAX: usize = 128;
 /// The limit of [`SupervisorState::uses`].
@@ -176,6 +179,9 @@ pub struct Profile {
     pub before_deploy: bool,
     /// It has `--stop-first`.
     pub stop_first: bool,
+    /// It has `--schedule`. Its copy is a worker that starts the program only for a run.
+    #[serde(skip_serializing_if = "json_only::is_default")]
+    pub job: bool,
 }
 
 /// The state of a supervisor.

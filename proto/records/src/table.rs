@@ -30,6 +30,8 @@ pub enum Table {
     Placements,
     /// The operators' orders for the [slots](crate::slot) of supervisors.
     Orders,
+    /// The schedules and runs of jobs.
+    Jobs,
 }
 
 /// The size limits of a table.
@@ -45,7 +47,7 @@ pub struct Limits {
 
 impl Table {
     /// All tables, in the order of the variants.
-    pub const ALL: [Table; 8] = [
+    pub const ALL: [Table; 9] = [
         Table::Routes,
         Table::Deploys,
         Table::Certificates,
@@ -54,6 +56,7 @@ impl Table {
         Table::Claims,
         Table::Placements,
         Table::Orders,
+        Table::Jobs,
     ];
 
     /// Returns the name in the API.
@@ -67,6 +70,7 @@ impl Table {
             Table::Claims => "claims",
             Table::Placements => "placements",
             Table::Orders => "orders",
+            Table::Jobs => "jobs",
         }
     }
 
@@ -81,13 +85,17 @@ impl Table {
             Table::Claims => (500_000, 28, 64),
             Table::Placements => (100_000, 2, 32),
             Table::Orders => (100_000, 1, 32),
+            Table::Jobs => (10_000, 28, 64),
         };
         Limits { rows, value_bytes: value_kib << 10, total_bytes: total_mib << 20 }
     }
 
     /// Returns whether each row belongs to a service, whose name starts its key.
     pub fn is_by_service(self) -> bool {
-        matches!(self, Table::Routes | Table::Deploys | Table::Pauses | Table::Placements | Table::Orders)
+        matches!(
+            self,
+            Table::Routes | Table::Deploys | Table::Pauses | Table::Placements | Table::Orders | Table::Jobs
+        )
     }
 
     /// Returns the service that owns the row `key`, if this table's rows have one.

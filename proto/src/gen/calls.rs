@@ -418,6 +418,39 @@ pub static HOSTS_REVOKE_SERVICE_TOKENS: Call = Call {
     compresses: false,
 };
 
+/// `Jobs.ClaimRun`.
+pub static JOBS_CLAIM_RUN: Call = Call {
+    grpc: Some("/registry.v1.Jobs/ClaimRun"),
+    rest: &[Route { method: "PUT", path: "/v1/services/{service}/job/claims/{claim}" }],
+    label: Some("claim_run"),
+    is_legacy: false,
+    grant: Grant::Register,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Jobs.GetJob`.
+pub static JOBS_GET_JOB: Call = Call {
+    grpc: Some("/registry.v1.Jobs/GetJob"),
+    rest: &[Route { method: "GET", path: "/v1/services/{service}/job" }],
+    label: Some("get_job"),
+    is_legacy: false,
+    grant: Grant::Read,
+    limit: Limit::None,
+    compresses: false,
+};
+
+/// `Jobs.RequestRun`.
+pub static JOBS_REQUEST_RUN: Call = Call {
+    grpc: Some("/registry.v1.Jobs/RequestRun"),
+    rest: &[Route { method: "POST", path: "/v1/services/{service}/job/runs" }],
+    label: Some("request_run"),
+    is_legacy: false,
+    grant: Grant::Deploy,
+    limit: Limit::None,
+    compresses: false,
+};
+
 /// `Keys.BatchKeys`.
 pub static KEYS_BATCH_KEYS: Call = Call {
     grpc: Some("/registry.v1.Keys/BatchKeys"),
@@ -1195,6 +1228,9 @@ pub static ALL: &[&Call] = &[
     &HOSTS_REMOVE_HOST,
     &HOSTS_REVOKE_INVITATION,
     &HOSTS_REVOKE_SERVICE_TOKENS,
+    &JOBS_CLAIM_RUN,
+    &JOBS_GET_JOB,
+    &JOBS_REQUEST_RUN,
     &KEYS_BATCH_KEYS,
     &KEYS_DELETE_KEY,
     &KEYS_GET_KEY,
@@ -1276,6 +1312,7 @@ pub static SERVICES: &[&str] = &[
     "registry.v1.DeployCommands",
     "registry.v1.Deploys",
     "registry.v1.Hosts",
+    "registry.v1.Jobs",
     "registry.v1.Keys",
     "registry.v1.Locks",
     "registry.v1.Logs",

@@ -2349,6 +2349,221 @@ pub struct WhoAmIResponse {
     #[prost(uint64, tag = "5")]
     pub expires_at_ms: u64,
 }
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Job {
+    /// A cron expression, perhaps followed by a time zone.
+    #[prost(string, tag = "1")]
+    pub schedule: ::prost::alloc::string::String,
+    /// The first time of the schedule that has had no run, as Unix time in milliseconds. 0 if it is not known.
+    #[prost(uint64, tag = "2")]
+    pub next_ms: u64,
+    /// Newest first: the last 10, and the last that has failed and the last that was lost.
+    #[prost(message, repeated, tag = "3")]
+    pub runs: ::prost::alloc::vec::Vec<JobRun>,
+}
+/// Times are Unix times in milliseconds, from the leader's clock, or 0.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct JobRun {
+    /// Counts the job's runs from 1.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    #[prost(enumeration = "job_run::State", tag = "2")]
+    pub state: i32,
+    /// Its time in the schedule, or the time of the request.
+    #[prost(uint64, tag = "3")]
+    pub due_ms: u64,
+    /// Whether `RequestRun` has added it.
+    #[prost(bool, tag = "4")]
+    pub requested: bool,
+    #[prost(uint64, tag = "5")]
+    pub started_ms: u64,
+    #[prost(uint64, tag = "6")]
+    pub ended_ms: u64,
+    /// The address of its host.
+    #[prost(string, tag = "7")]
+    pub host: ::prost::alloc::string::String,
+    #[prost(string, tag = "8")]
+    pub version: ::prost::alloc::string::String,
+    /// The evidence of a failure, such as "exited with 3".
+    #[prost(string, tag = "9")]
+    pub detail: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `JobRun`.
+pub mod job_run {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum State {
+        Unspecified = 0,
+        /// No host has started it.
+        Waiting = 1,
+        Running = 2,
+        Succeeded = 3,
+        Failed = 4,
+        /// Its host has fallen silent, so its result is unknown. It is not repeated.
+        Lost = 5,
+    }
+    impl State {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STATE_UNSPECIFIED",
+                Self::Waiting => "WAITING",
+                Self::Running => "RUNNING",
+                Self::Succeeded => "SUCCEEDED",
+                Self::Failed => "FAILED",
+                Self::Lost => "LOST",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STATE_UNSPECIFIED" => Some(Self::Unspecified),
+                "WAITING" => Some(Self::Waiting),
+                "RUNNING" => Some(Self::Running),
+                "SUCCEEDED" => Some(Self::Succeeded),
+                "FAILED" => Some(Self::Failed),
+                "LOST" => Some(Self::Lost),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetJobRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetJobResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// Absent if the service is not a job.
+    #[prost(message, optional, tag = "2")]
+    pub job: ::core::option::Option<Job>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequestRunRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// A unique text of up to 64 bytes. A later call with the same one returns this run, for as long as the job lists it.
+    #[prost(string, tag = "2")]
+    pub request_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub by: ::prost::alloc::string::String,
+    #[prost(string, tag = "4")]
+    pub why: ::prost::alloc::string::String,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RequestRunResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    #[prost(message, optional, tag = "2")]
+    pub run: ::core::option::Option<JobRun>,
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClaimRunRequest {
+    #[prost(string, tag = "1")]
+    pub service: ::prost::alloc::string::String,
+    /// A unique text of up to 64 bytes. It gets at most one run, so the supervisor chooses another for the next.
+    #[prost(string, tag = "2")]
+    pub claim: ::prost::alloc::string::String,
+    #[prost(enumeration = "claim_run_request::Step", tag = "3")]
+    pub step: i32,
+    /// The name shown to users.
+    #[prost(string, tag = "4")]
+    pub host: ::prost::alloc::string::String,
+    /// The version that it would run. Unless `fixed` is set, it gets a run only if that is the recorded version.
+    #[prost(string, tag = "5")]
+    pub version: ::prost::alloc::string::String,
+    #[prost(bool, tag = "6")]
+    pub fixed: bool,
+    #[prost(string, tag = "7")]
+    pub schedule: ::prost::alloc::string::String,
+    /// The run is lost after this much silence, so the supervisor must have stopped it by then. From 10 s to 1 h.
+    #[prost(uint32, tag = "8")]
+    pub ttl_ms: u32,
+    /// For FAILED, the evidence. The first 256 bytes are kept.
+    #[prost(string, tag = "9")]
+    pub detail: ::prost::alloc::string::String,
+}
+/// Nested message and enum types in `ClaimRunRequest`.
+pub mod claim_run_request {
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Step {
+        Unspecified = 0,
+        /// It can start a run.
+        Ask = 1,
+        /// Its run continues.
+        Renew = 2,
+        /// It has not started the claim's run and never will, so another claim may have it.
+        Withdraw = 3,
+        Succeeded = 4,
+        Failed = 5,
+    }
+    impl Step {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Unspecified => "STEP_UNSPECIFIED",
+                Self::Ask => "ASK",
+                Self::Renew => "RENEW",
+                Self::Withdraw => "WITHDRAW",
+                Self::Succeeded => "SUCCEEDED",
+                Self::Failed => "FAILED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "STEP_UNSPECIFIED" => Some(Self::Unspecified),
+                "ASK" => Some(Self::Ask),
+                "RENEW" => Some(Self::Renew),
+                "WITHDRAW" => Some(Self::Withdraw),
+                "SUCCEEDED" => Some(Self::Succeeded),
+                "FAILED" => Some(Self::Failed),
+                _ => None,
+            }
+        }
+    }
+}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClaimRunResponse {
+    #[prost(message, optional, tag = "1")]
+    pub header: ::core::option::Option<ResponseHeader>,
+    /// The claim's run, if it has one. The supervisor may start or continue it only if it is RUNNING.
+    #[prost(message, optional, tag = "2")]
+    pub run: ::core::option::Option<JobRun>,
+    /// The time until the next run is due, or 0 if it is due or unknown.
+    #[prost(uint64, tag = "3")]
+    pub due_in_ms: u64,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListServiceStatesRequest {
     /// Empty means all readable services.
@@ -2383,6 +2598,9 @@ pub struct ServiceState {
     /// As in `SettingsEntry`.
     #[prost(bool, tag = "4")]
     pub alerts_off: bool,
+    /// Set if the service is a job. It has only the last run that has started.
+    #[prost(message, optional, tag = "5")]
+    pub job: ::core::option::Option<Job>,
 }
 /// Nested message and enum types in `ServiceState`.
 pub mod service_state {
@@ -2523,6 +2741,12 @@ pub mod service_problem {
         DifferentSetup = 15,
         /// The leader has just been elected.
         NewLeader = 16,
+        /// A run of a job has failed.
+        FailedRun = 17,
+        /// The host of a run has fallen silent.
+        LostRun = 18,
+        /// A run should have started.
+        OverdueRun = 19,
     }
     impl Cause {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -2548,6 +2772,9 @@ pub mod service_problem {
                 Self::Deploy => "DEPLOY",
                 Self::DifferentSetup => "DIFFERENT_SETUP",
                 Self::NewLeader => "NEW_LEADER",
+                Self::FailedRun => "FAILED_RUN",
+                Self::LostRun => "LOST_RUN",
+                Self::OverdueRun => "OVERDUE_RUN",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2570,6 +2797,9 @@ pub mod service_problem {
                 "DEPLOY" => Some(Self::Deploy),
                 "DIFFERENT_SETUP" => Some(Self::DifferentSetup),
                 "NEW_LEADER" => Some(Self::NewLeader),
+                "FAILED_RUN" => Some(Self::FailedRun),
+                "LOST_RUN" => Some(Self::LostRun),
+                "OVERDUE_RUN" => Some(Self::OverdueRun),
                 _ => None,
             }
         }
@@ -6613,6 +6843,9 @@ pub struct FollowerProfile {
     /// Its program cannot run twice.
     #[prost(bool, tag = "8")]
     pub stop_first: bool,
+    /// It is a worker with a schedule, whose copy starts the program only for a run.
+    #[prost(bool, tag = "9")]
+    pub job: bool,
 }
 /// The progress of a `FollowerTask`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

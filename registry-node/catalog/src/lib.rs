@@ -187,7 +187,7 @@ impl Catalog {
         self.settings.skip_to(revision);
         self.revisions.skip_to(revision);
         for table in Table::ALL {
-            if table != Table::Orders || self.follows(Rule::Slots) {
+            if self.has_table(table) {
                 self.tables.get_mut(table).skip_to(revision);
             }
         }

@@ -18,6 +18,9 @@ pub use crate::types::rows::{
 };
 use crate::{Catalog, Refusal};
 
+/// The feature level from which nodes know [`Table::Jobs`].
+pub const JOBS_LEVEL: u32 = 11;
+
 /// The rows of all tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Tables([Rows; Table::ALL.len()]);

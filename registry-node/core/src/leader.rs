@@ -7,6 +7,7 @@
 mod availability;
 mod deploys;
 mod drain;
+mod jobs;
 mod latency;
 mod lineage;
 mod logs;
@@ -31,6 +32,7 @@ use registry_deploys::{
         State, Tracker,
     },
     engine::Engine,
+    jobs::Scheduler,
     traffic::TrafficLog,
 };
 use registry_envelope as envelope;
@@ -92,6 +94,7 @@ struct Term {
     log: BarrierLog,
     observed: Observed,
     engine: Engine,
+    scheduler: Scheduler,
     traffic: TrafficLog,
     relay: Relay,
 }
@@ -309,6 +312,7 @@ impl Inner {
                 log: BarrierLog::new(Cause::default().now().at_ms),
                 observed: Observed::default(),
                 engine: Engine::default(),
+                scheduler: Scheduler::default(),
                 relay: Relay::new(number, Instant::now()),
                 traffic: TrafficLog::new(catalog, now, Cause::default().now().at_ms),
             });

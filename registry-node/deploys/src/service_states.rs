@@ -1,12 +1,13 @@
 //! Derives one state for each service, with its causes, from what the leader hears of balancers and supervisors. The command
 //! line, the web interface, the metrics and the heartbeat show it, and derive none of their own.
 //!
-//! `copies` has the rules for the supervisors' reports, `routes` those for what requests need, and `requests` those for
-//! their results. The types travel between nodes as JSON.
+//! `copies` has the rules for the supervisors' reports, `routes` those for what requests need, `requests` those for
+//! their results, and `runs` those for scheduled jobs. The types travel between nodes as JSON.
 
 mod copies;
 mod requests;
 mod routes;
+mod runs;
 mod setups;
 
 use std::{
@@ -24,6 +25,7 @@ pub use crate::cause::Cause;
 use crate::{
     barriers::{Balancers, Instances, Reported, Survey, Target, Tracker},
     engine::{Copies, Engine},
+    jobs::{Job, RunState},
     traffic::{TrafficLog, pause_of},
 };
 
@@ -87,6 +89,8 @@ pub struct ServiceState {
     pub problems: Vec<Problem>,
     /// Whether the heartbeat and the alerts ignore them.
     pub alerts_off: bool,
+    /// Set if it is a scheduled job. It has only the last run that has started.
+    pub job: Option<Job>,
 }
 
 /// What the leader knows.
@@ -177,6 +181,13 @@ impl<'a> Knowledge<'a> {
         problems.extend(routes::problems(&subject));
         problems.extend(requests::problems(&subject));
         problems.extend(setups::problems(&subject));
+        let mut job =
+            Job::read(self.catalog, service).filter(|_| subject.copies.iter().any(|host| host.is_job));
+        if let Some(job) = &mut job {
+            problems.extend(runs::problems(&subject, job));
+            job.runs.retain(|run| run.state != RunState::Waiting);
+            job.runs.truncate(1);
+        }
         problems.extend(subject.ignorance());
         problems.sort_by_key(Problem::rank);
         problems.truncate(PROBLEMS_MAX);
@@ -186,6 +197,7 @@ impl<'a> Knowledge<'a> {
             state: problems.first().map_or(if runs { State::Ok } else { State::Idle }, |first| first.state),
             problems,
             alerts_off: self.catalog.settings().get(service).is_some_and(|settings| settings.alerts_off),
+            job,
         }
     }
 }

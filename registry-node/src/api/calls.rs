@@ -21,6 +21,7 @@ mod deploy_commands;
 mod deploys;
 mod discovery;
 mod hosts;
+mod jobs;
 mod keys;
 mod locks;
 mod logs;

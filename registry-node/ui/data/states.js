@@ -12,7 +12,8 @@ import { session } from "./session.js";
  *   cause: string, state: string, message: string, remedy?: string, hosts?: string[], instances?: string[], output?: string,
  * }} Problem
  */
-/** @typedef {{ service: string, state: string, problems?: Problem[], alertsOff?: boolean }} ServiceState */
+/** @typedef {{ schedule?: string, nextMs?: string, runs?: { state: string, startedMs?: string }[] }} Job */
+/** @typedef {{ service: string, state: string, problems?: Problem[], alertsOff?: boolean, job?: Job }} ServiceState */
 
 /**
  * @param {string} [service] Reads only this one, with the last output of a program that has crashed.
@@ -45,7 +46,7 @@ export function stateIn({ data, at, isOld }, service) {
   if (last && !isOld) return last;
   const problem = last?.problems?.[0];
   const message = last && `${duration(Date.now() - at)} ago, it was ${words(last.state)}${problem ? `: ${problem.message}` : ""}`;
-  return { service, state: "UNKNOWN", problems: message ? [{ cause: "NEW_LEADER", state: "UNKNOWN", message }] : [] };
+  return { service, state: "UNKNOWN", problems: message ? [{ cause: "NEW_LEADER", state: "UNKNOWN", message }] : [], job: last?.job };
 }
 
 /**

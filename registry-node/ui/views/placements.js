@@ -2,10 +2,11 @@
 
 /** @import { Placement } from "../data/availability.js" */
 /** @import { Instance } from "../data/types.js" */
+/** @import { Job } from "../data/states.js" */
 import { areWorkers } from "../data/availability.js";
 import { addressOf, isDrainedWithHost } from "../data/pauses.js";
 import { h } from "../dom.js";
-import { compareNames, integer, plural } from "../format.js";
+import { compareNames, integer, plural, time, toNumber, words } from "../format.js";
 import { drainedState, hostAt } from "./drains.js";
 import { card, empty, joined, note, pill, table, text } from "./parts.js";
 
@@ -18,6 +19,16 @@ export function copiesReady(placements) {
   const wanted = placements.reduce((sum, { copies = 0 }) => sum + copies, 0);
   const present = placements.reduce((sum, { copies = 0, ready = 0 }) => sum + Math.min(ready, copies), 0);
   return `${integer(present)} of ${areWorkers(placements) ? plural(wanted, "worker") : plural(wanted, "copy", "copies")} ready`;
+}
+
+/**
+ * Describes the last and the next run of a scheduled job.
+ * @param {Job} job
+ */
+export function runsOf({ runs: [last] = [], nextMs }) {
+  return joined(
+    last ? `last run ${time(toNumber(last.startedMs))}, ${words(last.state)}` : "no run yet",
+    nextMs && `next run ${time(toNumber(nextMs))}`);
 }
 
 /**

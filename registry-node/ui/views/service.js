@@ -15,8 +15,8 @@ import { href } from "../router.js";
 import { trafficCharts } from "./charts.js";
 import { instancesCard } from "./instances.js";
 import { outputCard } from "./output.js";
-import { button, card, empty, explain, heading, joined, messagePage, note, statePill, table, text, whenLoaded } from "./parts.js";
-import { copiesReady, placementsCard } from "./placements.js";
+import { button, card, code, empty, explain, heading, joined, messagePage, note, statePill, table, text, whenLoaded } from "./parts.js";
+import { copiesReady, placementsCard, runsOf } from "./placements.js";
 import { problemsCard } from "./problems.js";
 import { routesOf, serviceRoutesCard } from "./routes.js";
 import { runningDeploy, versionsOf } from "./summary.js";
@@ -44,7 +44,9 @@ export function servicePage(catalog, name) {
   const state = stateIn(states, name);
   const isWorker = areWorkers(placements) && group.counts.total === 0;
   const facts = joined(
-    isWorker ? copiesReady(placements) : `${integer(group.counts.UP)} of ${plural(group.counts.total, "instance")} up`,
+    state.job && ["schedule ", code(state.job.schedule ?? "")],
+    state.job ? runsOf(state.job) : isWorker && copiesReady(placements),
+    !isWorker && `${integer(group.counts.UP)} of ${plural(group.counts.total, "instance")} up`,
     settings?.internal ? "internal" : "",
     settings?.tcpPort ? `TCP port ${settings.tcpPort}` : "",
     settings?.maxRequests ? `each balancer sends an instance at most ${plural(settings.maxRequests, "request")} at once` : "",

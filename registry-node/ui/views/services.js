@@ -20,7 +20,7 @@ import { changeLog } from "./changes.js";
 import { figures } from "./charts.js";
 import { filtered, paged, searchBox, searchTerms } from "./list.js";
 import { card, empty, heading, link, note, statePill, table, text, tiles } from "./parts.js";
-import { copiesReady } from "./placements.js";
+import { copiesReady, runsOf } from "./placements.js";
 import { firstProblem, needsAttention } from "./problems.js";
 import { runningDeploy, versionsOf } from "./summary.js";
 
@@ -78,8 +78,8 @@ export function servicesPage(catalog) {
             { title: "Service", kind: "id", cell: ({ name, internal }) => [link("services", name), internal && [" ", h("span", { class: "tag" }, "internal")]] },
             { title: "State", kind: "wide", cell: ({ state }) => [statePill(state.state), firstProblem(state) && note(firstProblem(state))] },
             { title: "Requests", kind: "wide", cell: ({ summary }) => (summary?.attempts ? h("span", { class: "num" }, figures(summary)) : h("span", { class: "dim" }, "no requests")) },
-            { title: "Instances", kind: "wide", cell: ({ group, placements }) => (areWorkers(placements)
-              ? h("span", { class: "num" }, copiesReady(placements))
+            { title: "Instances", kind: "wide", cell: ({ group, placements, state }) => (areWorkers(placements)
+              ? h("span", { class: "num" }, state.job ? runsOf(state.job) : copiesReady(placements))
               : [countsBar(group.counts), placements.some(({ problem }) => problem) && note(copiesReady(placements))]) },
             { title: "Versions and traffic", kind: "wide", cell: ({ name, group, placements }) => [versionTags(name, group, placements), deployNote(name)] },
           ]))),

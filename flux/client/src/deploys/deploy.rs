@@ -166,6 +166,8 @@ pub struct Deploy {
     /// What is left of the current hold.
     #[serde(rename = "hold_left_ms", serialize_with = "crate::values::instance::as_millis")]
     pub hold_left: Duration,
+    /// The duration of each hold.
+    pub hold: Duration,
     /// The stages so far. The last is the current one.
     pub stages: Vec<DeployStage>,
     /// The hosts, those that need attention first: up to 100 while it runs, and 16 afterwards.
@@ -305,6 +307,7 @@ impl From<wire::Deploy> for Deploy {
             restart: deploy.restart,
             unchanged: deploy.unchanged,
             workers: deploy.workers,
+            hold: Duration::from_millis(deploy.hold_ms.into()),
             stop_first: deploy.stop_first,
             output: deploy.output,
             output_host: deploy.output_host,

@@ -56,18 +56,19 @@ pub(crate) async fn reported_placements(
 }
 
 impl Availability {
-    /// Returns the ready and the wanted copies, such as `1/2`, or nothing without placements.
-    pub fn copies(&self) -> String {
+    /// Returns the ready and the wanted copies, such as `1/2`, or nothing without placements. A job has one on each host.
+    pub fn copies(&self, is_job: bool) -> String {
         if self.placements.is_empty() {
             return String::new();
         }
         // A host that is replacing a copy does not make up for another.
         let ready: u64 = self.placements.iter().map(|it| u64::from(it.ready.min(it.copies))).sum();
         let wanted: u64 = self.placements.iter().map(|it| u64::from(it.copies)).sum();
-        format!(
-            "{ready}/{wanted}{}",
-            if self.placements.iter().all(|it| it.worker) { " workers" } else { "" }
-        )
+        match self.placements.iter().all(|it| it.worker) {
+            true if is_job => format!("{ready}/{wanted} hosts"),
+            true => format!("{ready}/{wanted} workers"),
+            false => format!("{ready}/{wanted}"),
+        }
     }
 
     /// Returns how often the copies have been restarted recently, or nothing if they have not.

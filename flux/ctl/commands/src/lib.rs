@@ -11,6 +11,7 @@ pub mod drains;
 mod expired;
 pub mod floating;
 pub mod hosts;
+mod jobs;
 mod kv;
 mod leases;
 mod logs;
@@ -84,6 +85,9 @@ pub enum Command {
     /// Print the recent output of a service's copies on all hosts.
     #[command(after_help = logs::HELP)]
     Logs(logs::Logs),
+    /// Run a scheduled job now, or list its recent runs.
+    #[command(subcommand, after_help = jobs::HELP)]
+    Job(jobs::Command),
     /// Wait until every balancer sends requests to an instance. Exits with 4 at the deadline.
     Wait(barriers::Wait),
     /// Deregister an instance. Exits with 3 if it is not registered.
@@ -157,6 +161,7 @@ impl Command {
             | Wait(_)
             | Routes(_) => false,
             Doctor(_) | Whoami | Tls(_) => false,
+            Job(command) => matches!(command, jobs::Command::Run(_)),
             Balancers(what) => what.command.is_some(),
             Certs(what) => what.command.is_some(),
             Service(command) => !matches!(command, service::Command::Get { .. }),
@@ -211,6 +216,7 @@ pub fn run<'a>(
             Command::Rollback(what) => deploys::roll_back(session, what).await,
             Command::Restart(what) => deploys::restart(session, what).await,
             Command::Logs(what) => Box::pin(logs::run(session, what)).await,
+            Command::Job(command) => Box::pin(jobs::run(session, command)).await,
             Command::Wait(what) => barriers::wait(session, what).await,
             Command::Drain(what) => barriers::drain(session, what).await,
             Command::Service(command) => service::run(session, command).await,

@@ -11,10 +11,11 @@ use flux_client::{Answer, Instance, ServiceSummary, ServiceTraffic, TrafficQuery
 use flux_records::Cause;
 use flux_session::Session;
 use flux_session::output::{Output, instance_rows, line, service_rows, table};
-use proto::registry::v1::{ListRotationRequest, ServiceState, rotation::State, service_state};
+use proto::registry::v1::{Job, ListRotationRequest, ServiceState, rotation::State, service_state};
 use serde_json::{Value, json};
 
 use crate::availability::{Availability, Services};
+use crate::jobs;
 use crate::states::{self, States};
 
 /// The list is useful without its traffic, so it does not wait longer for that.
@@ -91,6 +92,9 @@ pub(crate) fn services(
         for ((object, of), state) in services.as_array_mut().into_iter().flatten().zip(expected).zip(states) {
             object["state"] = json!(states::name(state.state()));
             object["problems"] = state.problems.iter().map(states::problem_to_json).collect();
+            if let Some(job) = &state.job {
+                object["job"] = jobs::summary_to_json(job);
+            }
             let Some(Availability { placements, unserved }) = of else { continue };
             object["placements"] = json!(placements);
             if let Some(routes) = unserved {
@@ -112,11 +116,17 @@ pub(crate) fn services(
     let column = |cell: fn(&Availability) -> String| {
         Vec::from_iter(expected.iter().map(|of| of.map(cell).unwrap_or_default()))
     };
+    let of_jobs = |cell: fn(&Job) -> String| {
+        Vec::from_iter(states.iter().map(|state| state.job.as_ref().map(cell).unwrap_or_default()))
+    };
+    let copies = expected.iter().zip(&states).map(|(of, state)| of.map(|of| of.copies(state.job.is_some())));
     for (title, column) in [
-        ("COPIES", column(Availability::copies)),
+        ("COPIES", copies.map(Option::unwrap_or_default).collect()),
+        ("LAST RUN", of_jobs(jobs::last_run)),
+        ("NEXT RUN", of_jobs(jobs::next_run)),
         ("RESTARTS", column(Availability::restarts)),
         ("HUNG", column(Availability::hangs)),
-        ("PROBLEM", states.into_iter().map(problems).collect()),
+        ("PROBLEM", states.iter().copied().map(problems).collect()),
     ] {
         if column.iter().any(|text| !text.is_empty()) {
             header.push(title);

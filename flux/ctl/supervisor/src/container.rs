@@ -90,12 +90,8 @@ impl Image {
 }
 
 impl Container {
-    /// Names a container, and removes those that a killed `run` or a stopped engine has left.
-    pub async fn prepare(
-        session: &Session<'_>,
-        image: &Rc<Image>,
-        variables: &Variables,
-    ) -> Result<Container, CliError> {
+    /// Removes the containers that a killed `run` or a stopped engine has left.
+    pub async fn remove_leftovers(session: &Session<'_>, image: &Image) -> Result<(), CliError> {
         let engine = &image.engine;
         let all = engine.containers().await?;
         let leftovers: Vec<_> =
@@ -113,6 +109,17 @@ impl Container {
                 Err(error) => format!("warning: cannot remove the leftover container {name}: {error}"),
             });
         }
+        Ok(())
+    }
+
+    /// Names a container, and removes the leftovers.
+    pub async fn prepare(
+        session: &Session<'_>,
+        image: &Rc<Image>,
+        variables: &Variables,
+    ) -> Result<Container, CliError> {
+        let engine = &image.engine;
+        Box::pin(Container::remove_leftovers(session, image)).await?;
         let name = format!("flux-{}-{:012x}", engine.service, fastrand::u64(..1 << 48));
         Ok(Container {
             image: image.clone(),

@@ -299,6 +299,9 @@ impl Supervisor<'_, '_> {
                     .note_healthy(self.plan.version(), identity.address.map_or(0, |address| address.port()));
             }
         }
+        for copy in self.copies.values() {
+            copy.duty.may_ask.set(self.is_wanted(copy) && self.handover.is_none());
+        }
         self.update_relays();
         self.remember();
         self.record_release();

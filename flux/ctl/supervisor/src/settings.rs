@@ -3,6 +3,7 @@
 pub(crate) mod flags;
 pub(crate) mod grace;
 pub(crate) mod host_address;
+pub(crate) mod job;
 pub(crate) mod launch;
 pub(crate) mod mounts;
 pub(crate) mod overlap;

@@ -150,6 +150,10 @@ bugs! {
     UpEndsRetiring = "up-ends-retiring",
     /// A supervisor forgets `--stop-first` when it finds that a release has no volumes.
     StopFirstForgotten = "stop-first-forgotten",
+    /// A run of a job does not move the job's next time, so another host runs the same time.
+    TimeNotCovered = "time-not-covered",
+    /// A supervisor lets a run of a job continue although it cannot renew its claim.
+    RunOutlivesClaim = "run-outlives-claim",
 }
 
 impl Display for Bug {

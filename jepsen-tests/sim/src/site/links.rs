@@ -47,6 +47,8 @@ impl Party {
     pub const PREDECESSOR: Party = Party(98);
     /// The numbers of the hosts that run services.
     pub const HOSTS: Range<u8> = 101..104;
+    /// The hosts that run the scheduled job.
+    pub const JOB_HOSTS: [Party; 3] = [Party(95), Party(96), Party(97)];
 
     pub fn address(self) -> Ipv4Addr {
         Ipv4Addr::new(192, 0, 2, self.0)

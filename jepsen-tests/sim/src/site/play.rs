@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep};
 
 use super::links::{LinkFault, Party};
 use super::truth::{Disturbance, Order, Signals, Site};
-use super::{absences, hangs, operator, orders, proxy, rules, scenes, states, unit};
+use super::{absences, hangs, jobs, operator, orders, proxy, rules, scenes, states, unit};
 use crate::world::{RunOptions, World};
 
 /// How long commands and faults begin.
@@ -25,6 +25,9 @@ const SETTLE_TIME: Duration = Duration::from_secs(60);
 
 /// The interval of the rules that no event triggers.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
+/// One in this many seeds has a scheduled job instead of services and balancers.
+const JOB_EVERY: u64 = 16;
 
 /// What to run.
 #[derive(Clone, Copy, Serialize, Deserialize)]
@@ -52,6 +55,10 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     let mut world = World::new(seed, RunOptions { verbose, is_site: true, ..RunOptions::default() });
     world.found_cluster().await;
     let site = Site::draw(&mut world);
+    if seed.is_multiple_of(JOB_EVERY) {
+        play_job(&mut world, &site).await;
+        return report(&world, &site);
+    }
     spawn_local(start_programs(site.clone()));
     settle(&mut world, &site).await;
     let observer = spawn_local(states::observe(site.clone()));
@@ -119,6 +126,19 @@ pub async fn play(Job { seed, verbose }: Job) -> Report {
     } else if site.one_in(6) {
         play_scene(&mut world, states::lose_database(site.clone())).await;
     }
+    report(&world, &site)
+}
+
+async fn play_job(world: &mut World, site: &Rc<Site>) {
+    let (mut job, end) = (JoinSet::new(), Instant::now() + jobs::BUSY_TIME);
+    job.spawn_local(jobs::play(site.clone(), end));
+    // The job's token is created first.
+    world.wait_until(Instant::now() + Duration::from_secs(10)).await;
+    break_registry(world, site, end).await;
+    finish(world, job).await;
+}
+
+fn report(world: &World, site: &Site) -> Report {
     Report {
         violations: site.checker.violations(),
         hash: world.trace.hash(),

@@ -3,7 +3,10 @@
 //! No node serves below [`FEATURE_LEVEL_MIN`](crate::FEATURE_LEVEL_MIN), but a stored log can have entries from any level. A
 //! node that replays them must reach the same state and hash as the node that first applied them.
 
-use crate::Catalog;
+use crate::{
+    Catalog,
+    tables::{JOBS_LEVEL, Table},
+};
 
 /// A rule that the catalog follows from a feature level on.
 #[derive(Clone, Copy, Debug)]
@@ -32,6 +35,8 @@ pub(crate) enum Rule {
     Slots,
     /// An instance can be retiring.
     Retirement,
+    /// The table `jobs` exists.
+    Jobs,
 }
 
 impl Rule {
@@ -45,6 +50,7 @@ impl Rule {
             Rule::CheckedDeployRows | Rule::Lineage => 8,
             Rule::HostDrains => 9,
             Rule::Slots | Rule::Retirement => 10,
+            Rule::Jobs => JOBS_LEVEL,
         }
     }
 }
@@ -53,5 +59,14 @@ impl Catalog {
     /// Returns whether `rule` applies. It always does, except while the entries of a lower level are replayed.
     pub(crate) fn follows(&self, rule: Rule) -> bool {
         self.feature_level >= rule.level()
+    }
+
+    /// Returns whether every member knows `table`, so that it may appear in a snapshot and in the hash.
+    pub(crate) fn has_table(&self, table: Table) -> bool {
+        match table {
+            Table::Orders => self.follows(Rule::Slots),
+            Table::Jobs => self.follows(Rule::Jobs),
+            _ => true,
+        }
     }
 }

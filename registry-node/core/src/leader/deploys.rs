@@ -43,6 +43,7 @@ impl Inner {
             });
             let end = |write| self.write_placement(write, "registry", "its supervisor is silent");
             join_all(expired.into_iter().flatten().map(end)).await;
+            Box::pin(self.sweep_jobs()).await;
             self.consensus.tick(if is_idle { TICK } else { BUSY_TICK }).await;
         }
     }
@@ -131,7 +132,7 @@ impl Inner {
         }
     }
 
-    async fn write(
+    pub(super) async fn write(
         &self,
         table: Table,
         writes: Vec<RowWrite>,
@@ -175,6 +176,12 @@ impl Inner {
                 read.await
             }
             DeployCall::States { service, after } => self.states(service.as_ref(), after).await,
+            DeployCall::ClaimRun { service, claim, owner } => {
+                Box::pin(self.claim_run(term, service, claim, owner)).await
+            }
+            DeployCall::RequestRun { service, request_id } => {
+                Box::pin(self.request_run(term, service, request_id)).await
+            }
             DeployCall::Expired(id) => {
                 self.look(term, |term, _| DeployResponse::Expired(term.tracker.expired_instance(id)))
             }

@@ -13,6 +13,7 @@ use registry_deploys::{
     },
     engine::{Assignment, Deploy, Placement, Progress, Request, RunningCommand, SupervisorReport},
     host_states::{ExpectedHost, HostReport},
+    jobs,
     service_states::ServiceState,
     traffic::{TrafficFilter, TrafficList},
 };
@@ -166,6 +167,10 @@ pub enum DeployCall {
     Expired(InstanceId),
     /// Returns [`DeployResponse::States`], from after the name `after`.
     States { service: Option<ServiceName>, after: String },
+    /// Returns [`DeployResponse::Run`] or [`DeployResponse::Refused`]. `owner` is the name of the supervisor's token.
+    ClaimRun { service: ServiceName, claim: jobs::Claim, owner: String },
+    /// Returns the same.
+    RequestRun { service: ServiceName, request_id: String },
 }
 
 /// The result of a [`DeployCall`].
@@ -198,6 +203,7 @@ pub enum DeployResponse {
         page: Vec<ServiceState>,
         more: bool,
     },
+    Run(Box<jobs::Reply>),
 }
 
 /// The leader's reply.

@@ -62,7 +62,7 @@ pub fn gather(placements: &[Placement], routed: &[UnservedRoutes], states: &[Ser
         "1 if the alerts of the service are off; only on the leader",
         &["service"],
     );
-    for ServiceState { service, state, problems, alerts_off: is_off } in states {
+    for ServiceState { service, state, problems, alerts_off: is_off, .. } in states {
         let cause = problems.first().map_or("", |first| first.cause.name());
         current.with_label_values(&[service.as_str(), state.name(), cause]).set(1);
         if *state != State::Unknown {

@@ -194,7 +194,7 @@ impl Core {
 /// Returns what it takes to read any row of a table.
 fn to_read(table: Table) -> Need<'static> {
     match table {
-        Table::Routes | Table::Deploys | Table::Pauses | Table::Placements | Table::Orders => {
+        Table::Routes | Table::Deploys | Table::Pauses | Table::Placements | Table::Orders | Table::Jobs => {
             Need::read(None)
         }
         Table::Certificates => Need::Certificates,

@@ -33,10 +33,10 @@ const EXPIRIES_MAX: usize = 256;
 /// The maximum number of placements of one service, so that one token cannot fill the table.
 const PER_SERVICE_MAX: usize = 10_000;
 
-/// Returns the row that a supervisor asks for. One with a fixed version has none, unless it is installed.
+/// Returns the row that a supervisor asks for. One with a fixed version has none, unless it is installed or has a schedule.
 fn wanted(supervisor: &Supervisor) -> Option<PlacementRow> {
     let profile = supervisor.report.profile.clone();
-    (profile.installed || !profile.fixed)
+    (profile.installed || profile.job || !profile.fixed)
         .then(|| PlacementRow { profile, owner: supervisor.report.owner.clone() })
 }
 
@@ -113,6 +113,8 @@ pub(crate) struct Copies {
     pub is_expected: bool,
     /// Whether a supervisor reports from there.
     pub has_supervisor: bool,
+    /// Whether it has the service as a scheduled job.
+    pub is_job: bool,
     /// The cause of the placement's problem, if it has one.
     pub cause: Option<Cause>,
     /// How often a program has exited there in the last ten minutes, and how the last one did.
@@ -172,7 +174,7 @@ impl PlacedHost<'_> {
         (placement.version, placement.copies) =
             (recorded.unwrap_or(&profile.version).to_owned(), profile.copies);
         if self.supervisors.is_empty() {
-            return self.describe_absent(placement, fleet);
+            return Copies { is_job: profile.job, ..self.describe_absent(placement, fleet) };
         }
         self.add_reports(&mut placement, fleet, versions);
         let (cause, problem) = self.count_copies(&mut placement, fleet, versions, recorded).unzip();
@@ -180,6 +182,7 @@ impl PlacedHost<'_> {
         Copies {
             is_expected: true,
             has_supervisor: true,
+            is_job: profile.job,
             cause,
             crashes: self.crashes(placement.restarts),
             output: String::new(),

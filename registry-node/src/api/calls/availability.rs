@@ -8,7 +8,7 @@ use registry_deploys::{
     service_states::{Cause, Problem, ServiceState, State},
 };
 
-use super::client::Client;
+use super::{client::Client, jobs};
 use crate::api::convert::{header, invalid, service_filter};
 
 /// The most addresses in one request.
@@ -26,6 +26,7 @@ pub async fn list_service_states(
         state: state(from.state).into(),
         problems: from.problems.into_iter().map(problem).collect(),
         alerts_off: from.alerts_off,
+        job: from.job.map(jobs::job),
     };
     let services = page.into_iter().map(convert).collect();
     Ok(pb::ListServiceStatesResponse { header: Some(header(&answer.header)), services, next })
@@ -55,6 +56,9 @@ pub(super) fn problem(from: Problem) -> pb::ServiceProblem {
         Cause::Hang => To::Hang,
         Cause::FailedCheck => To::FailedCheck,
         Cause::MissingCopy => To::MissingCopy,
+        Cause::FailedRun => To::FailedRun,
+        Cause::LostRun => To::LostRun,
+        Cause::OverdueRun => To::OverdueRun,
         Cause::RejectedRoute => To::RejectedRoute,
         Cause::ClosedPort => To::ClosedPort,
         Cause::NoInstance => To::NoInstance,

@@ -80,6 +80,12 @@ pub(super) fn bind(served: &mut Served) {
     served.rest::<v1::RevokeInvitationRequest, v1::RevokeInvitationResponse, _>(&calls::HOSTS_REVOKE_INVITATION, hosts::revoke_invitation, Reads::All);
     served.grpc::<v1::RevokeServiceTokensRequest, v1::RevokeServiceTokensResponse, _>(&calls::HOSTS_REVOKE_SERVICE_TOKENS, hosts::revoke_service_tokens);
     served.rest::<v1::RevokeServiceTokensRequest, v1::RevokeServiceTokensResponse, _>(&calls::HOSTS_REVOKE_SERVICE_TOKENS, hosts::revoke_service_tokens, Reads::All);
+    served.grpc::<v1::ClaimRunRequest, v1::ClaimRunResponse, _>(&calls::JOBS_CLAIM_RUN, jobs::claim_run);
+    served.rest::<v1::ClaimRunRequest, v1::ClaimRunResponse, _>(&calls::JOBS_CLAIM_RUN, jobs::claim_run, Reads::All);
+    served.grpc::<v1::GetJobRequest, v1::GetJobResponse, _>(&calls::JOBS_GET_JOB, jobs::get_job);
+    served.rest::<v1::GetJobRequest, v1::GetJobResponse, _>(&calls::JOBS_GET_JOB, jobs::get_job, Reads::All);
+    served.grpc::<v1::RequestRunRequest, v1::RequestRunResponse, _>(&calls::JOBS_REQUEST_RUN, jobs::request_run);
+    served.rest::<v1::RequestRunRequest, v1::RequestRunResponse, _>(&calls::JOBS_REQUEST_RUN, jobs::request_run, Reads::All);
     served.grpc::<v1::BatchKeysRequest, v1::BatchKeysResponse, _>(&calls::KEYS_BATCH_KEYS, keys::batch_keys);
     served.rest::<v1::BatchKeysRequest, v1::BatchKeysResponse, _>(&calls::KEYS_BATCH_KEYS, keys::batch_keys, Reads::All);
     served.grpc::<v1::DeleteKeyRequest, v1::DeleteKeyResponse, _>(&calls::KEYS_DELETE_KEY, keys::delete_key);

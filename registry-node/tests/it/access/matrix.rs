@@ -268,7 +268,7 @@ async fn all_calls() -> Vec<Call> {
 /// Replaces the parameters of a route pattern.
 fn fill(route: &str, id: &str) -> String {
     let route = route.replace("/members/{id}", &format!("/members/{NO_NODE}")).replace("{id}", id);
-    let route = route.replace("{table}", "routes").replace("{host}", "absent");
+    let route = route.replace("{table}", "routes").replace("{host}", "absent").replace("{claim}", "absent");
     route.replace("{service}", "web").replace("{name}", "absent").replace("{*file}", "index.html")
 }
 
@@ -286,6 +286,9 @@ async fn rest(Target { node, id, peer }: &Target<'_>, token: &str, route: &str) 
         "POST /v1/reports" => json!({ "acknowledgement": { "id": id, "seq": 1 } }),
         "POST /v1/services/{service}/deploys" => json!({ "version": "v1" }),
         "PUT /v1/services/{service}/followers/{id}" => json!({ "knownRevision": u64::MAX.to_string() }),
+        "PUT /v1/services/{service}/job/claims/{claim}" => {
+            json!({ "step": "ASK", "host": "absent", "schedule": "@daily", "ttlMs": 60_000 })
+        }
         "POST /v1/members" => {
             json!({ "id": 1, "name": "spare", "peer": peer, "grpc": peer, "rest": peer })
         }
@@ -363,6 +366,9 @@ fn sample(descriptor: MessageDescriptor, target: &Target<'_>) -> DynamicMessage 
             ("id" | "to", Kind::Uint64) => Value::U64(NO_NODE),
             ("version", _) if descriptor.name() == "StartDeployRequest" => text("v1"),
             ("host", _) if descriptor.name() == "RemovePlacementRequest" => text("absent"),
+            ("host" | "claim", _) if descriptor.name() == "ClaimRunRequest" => text("absent"),
+            ("ttl_ms", _) if descriptor.name() == "ClaimRunRequest" => Value::U32(60_000),
+            ("schedule", _) => text("@daily"),
             ("known_revision", _) => Value::U64(u64::MAX),
             ("service" | "serviceName" | "instanceName", _) => text("web"),
             ("state", _) if descriptor.name() == "SetPauseRequest" => text("running"),
@@ -380,7 +386,7 @@ fn sample(descriptor: MessageDescriptor, target: &Target<'_>) -> DynamicMessage 
             ("peer" | "grpc" | "rest", _) => text(target.peer),
             ("seq", _) => Value::U64(1),
             ("deadline_ms", _) => Value::U32(0),
-            ("status" | "mode", _) => Value::EnumNumber(1),
+            ("status" | "mode" | "step", _) => Value::EnumNumber(1),
             (
                 "acknowledgement" | "instance" | "member" | "beats" | "open" | "operations" | "register",
                 Kind::Message(inner),

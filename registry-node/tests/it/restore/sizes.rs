@@ -20,6 +20,7 @@ fn row(table: Table, number: usize, bytes: usize) -> pb::TableRow {
         Table::Certificates => format!("name/h{number}.test/00000000"),
         Table::Hosts => format!("host/h{number}"),
         Table::Pauses => format!("s{number:06}"),
+        Table::Jobs => format!("s{number:06}"),
         Table::Placements | Table::Orders => format!("s{:06}\th{}", number / 10, number % 10),
         Table::Claims => format!("x\t{number}"),
     };
@@ -33,6 +34,7 @@ fn row(table: Table, number: usize, bytes: usize) -> pb::TableRow {
         Table::Hosts => json!({ "host": { "name": format!("h{number}"), "services": [fill] } }),
         Table::Pauses => json!({ "state": "stopped", "message": fill }),
         Table::Placements => json!({ "profile": { "installed": true }, "owner": fill }),
+        Table::Jobs => json!({ "schedule": fill, "next_ms": 0, "covered_ms": 0, "runs": [] }),
         Table::Orders => json!({ "order": { "weight": 5 }, "run": 1, "fill": fill }),
         _ => json!({ "name": format!("h{number}.test"), "last_error": fill }),
     };
@@ -94,7 +96,8 @@ async fn round_trip(dir: &Path, tables: &[(Table, usize, usize)], instances: usi
 #[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 async fn rows_above_4_mib_come_in_small_chunks() {
     let dir = tempfile::tempdir().expect("a directory");
-    round_trip(dir.path(), &[(Table::Certificates, 250, 5 << 20), (Table::Orders, 3, 300)], 3).await;
+    let tables = [(Table::Certificates, 250, 5 << 20), (Table::Orders, 3, 300), (Table::Jobs, 3, 300)];
+    round_trip(dir.path(), &tables, 3).await;
 }
 
 #[tokio::test]

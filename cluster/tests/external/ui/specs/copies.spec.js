@@ -55,6 +55,20 @@ test("a worker is listed with its deploys, and its lost host is named", async ({
   await expect(row(region(page, "Hosts"), "127.0.0.3")).toHaveText(/no ready copy.*0 of 1/);
 });
 
+test("a job is listed with its runs, and a failed run is named", async ({ page }) => {
+  const command = ["registryctl", "run", "report", "--schedule", "0 0 29 2 *", "--host", "127.0.0.2", "--", "false"];
+  const env = { PATH: process.env.PATH, REGISTRY_ENDPOINTS: cluster.nodes[0].url };
+  supervisors.push(spawn(process.env.CLUSTER, command, { env, stdio: "ignore" }));
+  await open(page, cluster.nodes[0]);
+  await expect(row(page, "report")).toContainText(/ok.*no run yet · next run/);
+
+  await cluster.api("POST", "/v1/services/report/job/runs", {});
+  await expect(row(page, "report")).toContainText(/failing.*run 1.*exited with 1.*last run .*, failed/);
+  await follow(row(page, "report").getByRole("link"));
+  await expect(page.locator(".heading")).toContainText("schedule 0 0 29 2 *");
+  await checkAccessibility(page, "job");
+});
+
 test("services without instances are listed with their problems, as text", async ({ page }) => {
   await cluster.api("PUT", "/v1/services/shop/routes", { routes: ["shop.example.com"] });
   await open(page, cluster.nodes[0]);

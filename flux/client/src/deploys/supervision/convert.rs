@@ -14,6 +14,7 @@ pub(super) fn profile(from: Profile) -> wire::FollowerProfile {
     let mut to = wire::FollowerProfile::default();
     (to.version, to.copies, to.fixed, to.installed) = (from.version, from.copies, from.fixed, from.installed);
     (to.worker, to.image) = (from.worker, from.image);
+    to.job = from.job;
     (to.before_deploy, to.stop_first) = (from.before_deploy, from.stop_first);
     to
 }

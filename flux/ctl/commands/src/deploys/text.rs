@@ -29,6 +29,7 @@ pub(super) fn announcement(deploy: &Deploy, stage: &DeployStage) -> Option<Strin
         DeployPhase::Starting if deploy.stop_first => {
             format!("deploy {id}: stopping {from}, and then starting {to}")
         }
+        DeployPhase::Steps if deploy.workers && deploy.hold.is_zero() => return None,
         DeployPhase::Steps if deploy.workers => format!("hold: {to} takes jobs, and must keep running"),
         DeployPhase::Finishing if deploy.stop_first || !deploy.standby.is_zero() => {
             format!("finishing: {to} is recorded")
@@ -85,6 +86,9 @@ fn detail(deploy: &Deploy) -> String {
         }
         Some(DeployOutcome::Promoted) if deploy.from_version.is_empty() => {
             "the first version is ready".to_owned()
+        }
+        Some(DeployOutcome::Promoted) if deploy.workers && deploy.hold.is_zero() => {
+            "its hosts are ready".to_owned()
         }
         Some(DeployOutcome::Promoted) if deploy.workers => "its workers kept running".to_owned(),
         Some(DeployOutcome::Promoted) if deploy.judged => counts(deploy, &deploy.stages),

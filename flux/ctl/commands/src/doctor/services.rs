@@ -57,6 +57,7 @@ fn finding(state: &ServiceState, problem: &ServiceProblem, unchecked: Severity) 
         Cause::FailedRequests | Cause::Overload | Cause::Dependency | Cause::Pause => {
             ("traffic", About::Cluster)
         }
+        Cause::FailedRun | Cause::LostRun | Cause::OverdueRun => ("jobs", About::Cluster),
         Cause::Deploy | Cause::DifferentSetup | Cause::NewLeader | Cause::Unspecified => {
             ("copies", About::Cluster)
         }

@@ -81,6 +81,7 @@ impl Record {
                 None => Record::new("cluster", &row.key, ""),
             },
             Table::Orders => Record::new("order", name, id),
+            Table::Jobs => Record::new("job", name, ""),
             Table::Placements => Record::new("placement", name, id),
             Table::Certificates => Record::new("certificate", &row.key, ""),
             Table::Claims => Record::new(

@@ -36,7 +36,9 @@ enum Stage {
 
 fn stage(table: Table) -> Stage {
     match table {
-        Table::Pauses | Table::Certificates | Table::Hosts | Table::Orders => Stage::BeforeRoutes,
+        Table::Pauses | Table::Certificates | Table::Hosts | Table::Orders | Table::Jobs => {
+            Stage::BeforeRoutes
+        }
         Table::Routes | Table::Claims => Stage::Routes,
         Table::Deploys | Table::Placements => Stage::AfterInstances,
     }

@@ -96,7 +96,9 @@ impl<'a> Rules<'a> {
             Table::Certificates => self.certificate(key),
             Table::Hosts => self.host(key),
             Table::Placements => self.placement(key),
-            Table::Claims | Table::Orders => self.change(table, key).map(str::to_owned),
+            // The cluster's own runs are later than the backup's.
+            Table::Jobs if live.is_some() => return Action::Keep,
+            Table::Claims | Table::Orders | Table::Jobs => self.change(table, key).map(str::to_owned),
         };
         objection.map_or(if live.is_some() { Action::Overwrite } else { Action::Add }, Action::Skip)
     }

@@ -33,7 +33,7 @@ impl Kind {
             Table::Deploys => (Kind::Versions, service),
             Table::Pauses => (Kind::Pauses, service),
             Table::Orders => (Kind::Instances, service),
-            Table::Placements => (Kind::Placements, service),
+            Table::Placements | Table::Jobs => (Kind::Placements, service),
             Table::Certificates => (Kind::Certificates, key.split('/').nth(1).unwrap_or_default()),
             Table::Hosts => (Kind::Hosts, key.strip_prefix(HOST).unwrap_or_default()),
         }

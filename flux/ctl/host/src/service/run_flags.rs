@@ -138,7 +138,7 @@ impl RunFlags {
     /// Adds the defaults of `install`, and makes paths absolute. A service that `has_followed` needs no first version.
     pub(super) fn completed(&self, has_followed: bool) -> Result<RunFlags, CliError> {
         let mut own = self.clone();
-        if !own.has("port") && !own.has("url") {
+        if !own.has("port") && !own.has("url") && !own.has("schedule") {
             own.flags.push(("port".to_owned(), Some("auto".to_owned())));
         }
         let names_version =

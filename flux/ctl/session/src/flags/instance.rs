@@ -60,9 +60,9 @@ pub struct InstanceFlags {
     #[command(flatten)]
     health: HealthFlags,
     /// How long the instance stays registered without a heartbeat, from 3s to 1h [default: 10s with heartbeats,
-    /// otherwise 30s].
+    /// otherwise 30s]. For a job, the silence of its host after which a run is lost, from 10s [default: 1m].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
-    ttl: Option<Duration>,
+    pub ttl: Option<Duration>,
     /// Share of traffic relative to other instances, from 1 to 1000.
     #[arg(long, default_value_t = WEIGHT_DEFAULT, value_parser = clap::value_parser!(u32).range(1..=1000))]
     weight: u32,
@@ -153,7 +153,7 @@ impl InstanceFlags {
     pub fn describes_record(&self) -> bool {
         [&self.health_path, &self.zone, &self.reason.why].iter().any(|text| !text.is_empty())
             || !(self.health.is_empty() && self.tags.is_empty() && self.metadata.is_empty())
-            || (self.ttl, self.weight, Status::from(self.status)) != (None, WEIGHT_DEFAULT, Status::Up)
+            || (self.weight, Status::from(self.status)) != (WEIGHT_DEFAULT, Status::Up)
     }
 
     /// Warns about names with surrounding spaces. They are stored as given, so routes without the spaces do not match.

@@ -21,10 +21,7 @@ use flux_session::flags::values::duration;
 use flux_session::registry::keys::{failed, warn_of_slash};
 use flux_session::{CliError, Session};
 use futures_util::FutureExt;
-use nix::sys::signal::Signal::{SIGCONT, SIGHUP, SIGKILL, SIGTERM};
-use nix::sys::signal::{SigEvent, SigevNotify};
-use nix::sys::timer::{Expiration, Timer, TimerSetTimeFlags};
-use nix::time::ClockId;
+use nix::sys::signal::Signal::{SIGHUP, SIGKILL, SIGTERM};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, sleep_until, timeout_at};
 
@@ -33,11 +30,12 @@ use crate::process::child::{Child, Program, Stopped, exit_code};
 use crate::process::family::Family;
 use crate::process::terminal;
 use crate::settings::grace::Grace;
+use crate::system::alarm::Alarm;
 use crate::system::sys;
 
 pub(crate) const LOCK_HELP: &str = "Examples:
   registryctl lock locks/migrate -- ./manage.py migrate
-  registryctl lock locks/report --no-wait --min-hold 5m -- ./send-report
+  registryctl lock locks/import --no-wait -- ./import-orders
 
 The command gets the lock's name in FLUX_LOCK and its fencing number in FLUX_LOCK_FENCE. The command is stopped if the lock may have been lost, or if registryctl dies. A frozen host cannot stop it in time, and only the fencing number protects against that.
 
@@ -228,12 +226,9 @@ fn start(
 
 /// Has the kernel continue this process at the lock's deadline, so that it ends the command even after a SIGSTOP.
 async fn resume_at_deadline(guard: &LockGuard, ttl: Duration) -> ! {
-    let event = SigEvent::new(SigevNotify::SigevSignal { signal: SIGCONT, si_value: 0 });
-    let Ok(mut timer) = Timer::new(ClockId::CLOCK_MONOTONIC, event) else { pending::<!>().await };
+    let mut alarm = Alarm::new();
     loop {
-        let left = guard.deadline().saturating_duration_since(Instant::now());
-        // It fails only for a time that is out of range.
-        let _ = timer.set(Expiration::OneShot(left.into()), TimerSetTimeFlags::empty());
+        alarm.set(guard.deadline().saturating_duration_since(Instant::now()));
         sleep(ttl / 50).await;
     }
 }

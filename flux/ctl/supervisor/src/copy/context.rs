@@ -1,5 +1,6 @@
 //! What a copy or a piece of work shares with the supervisor's loop, and the events that it sends there.
 
+use std::cell::Cell;
 use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 
@@ -56,6 +57,15 @@ pub(crate) struct Identity {
     pub check: Option<Rc<Check>>,
     pub record: Option<Record>,
     pub running: Weak<dyn Program>,
+}
+
+/// What the copy of a job and the supervisor's loop know of each other.
+#[derive(Default)]
+pub(crate) struct Duty {
+    /// Whether the copy may ask for runs: its release is the wanted one, and no handover has begun.
+    pub may_ask: Cell<bool>,
+    /// Whether the registry has, or may have, a run in the name of the copy.
+    pub has_claim: Cell<bool>,
 }
 
 #[derive(Clone)]

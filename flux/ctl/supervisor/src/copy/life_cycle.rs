@@ -1,6 +1,8 @@
 //! The life of one copy, from its start to its deregistration.
 
+mod claim;
 mod instance;
+mod runs;
 mod server;
 mod spared;
 
@@ -22,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::server::Server;
 use crate::copy::checks::Old;
-use crate::copy::context::{Context, Event, Identity};
+use crate::copy::context::{Context, Duty, Event, Identity};
 use crate::copy::machine::{Program, Purpose, Startable};
 use crate::copy::registration::{Cut, Drain};
 use crate::copy::running::Running;
@@ -56,6 +58,7 @@ pub(crate) struct CopyTask<'a, 's> {
     pub slot: Rc<Slot>,
     /// What it is compared with.
     pub old: Old,
+    pub duty: Rc<Duty>,
 }
 
 /// A copy that has been started.
@@ -76,6 +79,10 @@ enum End {
 
 impl<'a, 's> CopyTask<'a, 's> {
     pub async fn run(self, mut orders: UnboundedReceiver<Order>) {
+        if self.release.launch.flags.is_job() {
+            let code = Box::pin(runs::serve(&self, orders.recv())).await;
+            return self.context.send(Event::Ended(code));
+        }
         let started = tokio::select! {
             biased;
             _ = orders.recv() => None,

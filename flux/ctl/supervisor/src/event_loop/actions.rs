@@ -15,7 +15,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::Supervisor;
 use crate::copy::checks::{Old, PAGE_TIMEOUT};
-use crate::copy::context::{Context, Event, Identity};
+use crate::copy::context::{Context, Duty, Event, Identity};
 use crate::copy::life_cycle::{CopyTask, Order};
 use crate::copy::registration::Drain;
 use crate::copy::work;
@@ -54,6 +54,8 @@ pub(super) struct Handle {
     pub resting: Option<flux_client::Status>,
     /// Whether it has exited or was dismissed.
     pub has_failed: bool,
+    /// Only the copy of a job uses it.
+    pub duty: Rc<Duty>,
     /// The last result of its continuing health checks.
     health: Health,
     /// The plan gives at most one order for each assignment, and two more.
@@ -219,6 +221,7 @@ impl<'a, 's> Supervisor<'a, 's> {
     pub(super) fn add_copy(&mut self, start: Start) -> (CopyTask<'a, 's>, mpsc::UnboundedReceiver<Order>) {
         let (id, release, slot) = (start.id, start.release, self.slots[start.slot as usize].clone());
         let (orders, inbox) = mpsc::unbounded_channel();
+        let duty = Rc::<Duty>::default();
         let handle = Handle {
             release,
             slot: slot.clone(),
@@ -226,6 +229,7 @@ impl<'a, 's> Supervisor<'a, 's> {
             overdue: None,
             resting: None,
             has_failed: false,
+            duty: duty.clone(),
             health: Health::default(),
             orders,
         };
@@ -240,6 +244,7 @@ impl<'a, 's> Supervisor<'a, 's> {
             release: self.loaded(release),
             start,
             slot,
+            duty,
         };
         (task, inbox)
     }

@@ -35,7 +35,7 @@ pub(super) async fn prepared(handover: &mut Option<Handover<'_>>) -> Result<Prep
 }
 
 fn busy() -> Refusal {
-    Refusal::Busy(" with a deploy, a reload or a copy that is not ready".to_owned())
+    Refusal::Busy(" with a deploy, a reload, a job's run or a copy that is not ready".to_owned())
 }
 
 impl Supervisor<'_, '_> {
@@ -50,7 +50,9 @@ impl Supervisor<'_, '_> {
     pub(super) fn hand_over(&mut self, prepared: Result<Prepared, Refusal>, has_requests: bool) {
         let Some(Handover::Preparing(reply, _)) = self.handover.take() else { return };
         let Err(why) = prepared.and_then(|prepared| {
-            let inheritance = self.save(&reply).filter(|_| !has_requests).ok_or_else(busy)?;
+            // No copy has asked for a run since the preparation began.
+            let has_run = self.copies.values().any(|copy| copy.duty.has_claim.get());
+            let inheritance = self.save(&reply).filter(|_| !has_requests && !has_run).ok_or_else(busy)?;
             handover::execute(&inheritance, prepared)
                 .map_err(|error| Refusal::Rejected(format!("cannot execute the new program: {error}")))
         });
@@ -65,7 +67,9 @@ impl Supervisor<'_, '_> {
         }
         let mut releases = Vec::new();
         for (id, loaded) in &self.releases {
-            let copies = self.copies.values().filter(|copy| copy.release == *id);
+            // The copy of a job has no process between its runs.
+            let is_job = loaded.release.as_ref()?.launch.flags.is_job();
+            let copies = self.copies.values().filter(|copy| copy.release == *id && !is_job);
             let copies = copies.map(|copy| self.save_copy(copy)).collect::<Option<_>>()?;
             releases.push(loaded.release.as_ref()?.save(self.plan.wanted() == Some(*id), copies));
         }
@@ -106,15 +110,19 @@ impl Supervisor<'_, '_> {
         for saved in &inheritance.releases {
             let release =
                 Rc::new(Release::restore(&self.context.family, saved, own, &inheritance.supervisor_id)?);
-            let slots: Vec<_> = saved.copies.iter().map(|copy| copy.slot).collect();
+            let mut slots: Vec<_> = saved.copies.iter().map(|copy| copy.slot).collect();
+            slots.extend(release.launch.flags.is_job().then_some(0));
             let profile = self.plan.profile();
             let version = if profile.fixed { &profile.version } else { &saved.version }.clone();
             let starts = self.plan.adopt(&version, saved.is_wanted, &slots, Instant::now());
-            for (start, copy) in starts.into_iter().zip(&saved.copies) {
+            for (index, start) in starts.into_iter().enumerate() {
                 self.plan.set_image(start.release, release.pinned_image());
                 self.releases.entry(start.release).or_default().release = Some(release.clone());
                 let (task, orders) = self.add_copy(start);
-                self.tasks.push(task.adopt(copy, orders)?);
+                self.tasks.push(match saved.copies.get(index) {
+                    Some(copy) => task.adopt(copy, orders)?,
+                    None => Box::pin(task.run(orders)),
+                });
             }
         }
         if let Some(saved) = &inheritance.assignment {

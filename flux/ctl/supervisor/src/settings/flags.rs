@@ -13,6 +13,7 @@ use flux_probe::{Kind, key};
 use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
 use flux_records::standby::{self, STANDBY_KEY};
 use flux_records::wait::{WAIT_TIME_KEY, WAIT_TIME_MAX};
+use flux_schedule::Schedule;
 use flux_session::CliError;
 use flux_session::flags::calls;
 use flux_session::flags::instance::InstanceFlags;
@@ -41,6 +42,7 @@ pub(crate) const HELP: &str = "Examples:
   registryctl run web --port auto --follow --version v1 -- '/srv/web/{version}/server'
   registryctl run web --follow --version v1 --image 'shop:{version}' --container-port 3000
   registryctl run jobs --port none --copies 2 --restart always -- ./worker
+  registryctl run report --schedule '0 3 * * *' -- ./send-report
 
 The program gets its port in the variable PORT, and $PORT in an argument without spaces is replaced by it.
 The program is registered once its health check passes. It must stay in the foreground.
@@ -59,6 +61,10 @@ pub struct Run {
     /// from --url, or auto with --follow or --image].
     #[arg(long, value_parser = port)]
     port: Option<Port>,
+    /// Run the program as a job, on one of the service's hosts at each time of this cron expression. The times are in UTC,
+    /// unless a zone follows, as in '0 3 * * * Europe/Berlin'. It implies --port none.
+    #[arg(long, value_name = "CRON", value_parser = str::parse::<Schedule>)]
+    pub(crate) schedule: Option<Schedule>,
     /// The address of --host belongs to a NAT gateway. Do not wait for it, and publish a container's port on all addresses.
     /// This is the default for a public address that this host lacks.
     #[arg(long)]
@@ -72,7 +78,7 @@ pub struct Run {
     pub copies: u32,
     /// How long a worker must run to count as ready [default: 5s].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
-    ready_after: Option<Duration>,
+    pub(super) ready_after: Option<Duration>,
     /// Whether to start the program again after an exit that was not requested: `always` or `no`. With `no`,
     /// registryctl exits with the program [default: no].
     #[arg(long, value_name = "WHEN", env = "FLUX_RESTART", value_parser = restart)]
@@ -184,7 +190,7 @@ pub struct Run {
     #[arg(long, value_name = "SIGNAL", value_parser = stop_signal)]
     pub(crate) stop_signal: Option<Signal>,
     /// The time between the stop signal and SIGKILL [default: 10s, 10m for a worker, and up to 90s while a program that
-    /// cannot run twice writes to disk].
+    /// cannot run twice writes to disk]. A job's run has this time before the stop signal [default: 10m].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     pub(super) grace: Option<Duration>,
     /// Register the port even if a process outside the program listens on it. A container engine is always accepted.
@@ -237,12 +243,12 @@ impl Run {
     /// Returns `None` for the port of `--url`.
     pub(crate) fn port(&self) -> Option<Port> {
         let is_auto = (self.follow || self.image.is_some()) && self.instance.url.is_none();
-        self.port.or(is_auto.then_some(Port::Auto))
+        self.port.or(self.is_job().then_some(Port::None)).or(is_auto.then_some(Port::Auto))
     }
 
-    /// Returns whether the program has `--port none`.
+    /// Returns whether the program has `--port none`, as every job does.
     pub fn is_worker(&self) -> bool {
-        self.port == Some(Port::None)
+        self.port() == Some(Port::None)
     }
 
     /// Returns whether a new copy can take the place of a running one.
@@ -316,6 +322,7 @@ impl Run {
             (
                 self.is_worker()
                     && (self.instance.describes_record()
+                        || self.instance.ttl.is_some() && !self.is_job()
                         || self.any_listener
                         || self.drain != DRAIN_MIN
                         || self.wait_time.is_some()
@@ -346,6 +353,7 @@ impl Run {
         if let Some(flaw) = check_version(version).err().filter(|_| self.follow && !version.is_empty()) {
             return usage(&format!("invalid --version: {flaw}"), "use a label such as v1 or 2.4.1");
         }
+        self.check_job()?;
         if self.ready_after.is_some() && !self.is_worker() {
             return usage(
                 "--ready-after needs --port none",

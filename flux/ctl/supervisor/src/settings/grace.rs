@@ -42,6 +42,8 @@ impl Run {
     /// Returns the rule for a copy. `is_exclusive` is set if its image or a deploy keeps it from running twice.
     pub(crate) fn grace(&self, is_exclusive: bool) -> Grace {
         match self.grace {
+            // A run has had its `--grace` before the signal.
+            _ if self.is_job() => Grace::Fixed(self.run_times().kill_after),
             Some(time) => Grace::Fixed(time),
             None if self.is_worker() => Grace::Job,
             None if is_exclusive || !self.overlaps() => Grace::Save,

@@ -52,6 +52,7 @@ impl Run {
             image: self.image.is_some(),
             before_deploy: self.before_deploy.is_some(),
             stop_first: self.stops_first(),
+            job: self.is_job(),
         };
         Settings {
             profile,

@@ -12,6 +12,7 @@ use flux_session::files::dotenv::{
 use futures_util::future::LocalBoxFuture;
 
 use crate::settings::flags::{Run, variable_prefix};
+use crate::settings::job::{RUN_VARIABLE, TIME_VARIABLE};
 use crate::settings::launch::{Launch, VERSION_VARIABLE, with_version};
 
 /// The unexpanded references of the stored values that have any, by name.
@@ -177,7 +178,9 @@ impl Variables {
 /// Returns whether the supervisor sets the variable `name`, whatever the user has given.
 fn is_overridden(flags: &Run, name: &str) -> bool {
     let has_version = flags.follow || flags.image.is_some() && !flags.instance.version.is_empty();
-    COPY_VARIABLES.contains(&name) && !flags.is_worker() || name == VERSION_VARIABLE && has_version
+    COPY_VARIABLES.contains(&name) && !flags.is_worker()
+        || name == VERSION_VARIABLE && has_version
+        || [RUN_VARIABLE, TIME_VARIABLE].contains(&name) && flags.is_job()
 }
 
 /// Returns whether `--uses` may set the variable `name`.

@@ -36,6 +36,8 @@ fn saved(table: Table, key: &str, value: &Arc<[u8]>) -> Option<Arc<[u8]>> {
 
         Table::Deploys => Some(registry_deploys::engine::for_backup(key, value)),
 
+        Table::Jobs => Some(registry_deploys::jobs::for_backup(value)),
+
         Table::Certificates | Table::Orders => Some(value.clone()),
 
         Table::Hosts if key.starts_with("invitation/") || key.starts_with("sealed/") => None,
@@ -75,6 +77,9 @@ impl Registry {
         caller: Caller,
     ) -> Result<Answer<RestoredRows>, Error> {
         let core = self.authorize("restore_rows", Need::Admin)?;
+        if table == Table::Jobs {
+            self.require_level(tables::JOBS_LEVEL, "scheduled jobs").await?;
+        }
         let is_claim = |write: &RowWrite| table == Table::Claims && !write.key.starts_with(REMOVED_ROUTE);
         if table == Table::Routes || writes.iter().any(is_claim) {
             return Err(Invalid::new(

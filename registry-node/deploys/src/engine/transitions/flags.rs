@@ -32,6 +32,10 @@ pub(super) fn fit(deploy: &mut Deploy, fleet: Fleet<'_>) -> Result<(), String> {
         // There is nothing to compare with, to stop or to return to.
         (plan.hold_ms, plan.standby_ms, plan.stop_first) = (0, 0, false);
     }
+    if deploy.workers && profiles.iter().all(|profile| profile.job) {
+        // The new version of a job runs only once it is recorded, so a hold would show nothing.
+        plan.hold_ms = 0;
+    }
     if deploy.is_direct() {
         (deploy.plan.steps, deploy.plan.pin) = (vec![100], false);
     }

@@ -98,10 +98,21 @@ fn profile(from: pb::FollowerProfile) -> Result<Profile, Invalid> {
         image,
         before_deploy,
         stop_first,
+        job,
         ..
     } = from;
     check_label("version", &version)?;
-    Ok(Profile { version, copies: copies.max(1), fixed, installed, worker, image, before_deploy, stop_first })
+    Ok(Profile {
+        version,
+        copies: copies.max(1),
+        fixed,
+        installed,
+        worker,
+        image,
+        before_deploy,
+        stop_first,
+        job,
+    })
 }
 
 pub(super) fn response(from: Assignment) -> pb::FollowResponse {

@@ -960,6 +960,84 @@ impl Request for wire::RevokeServiceTokensRequest {
     }
 }
 
+impl Call for wire::ClaimRunRequest {
+    type Reply = wire::ClaimRunResponse;
+}
+
+impl Request for wire::ClaimRunRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::JOBS_CLAIM_RUN,
+            label: "deploys",
+            is_read_only: false,
+            is_idempotent: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::JOBS_CLAIM_RUN, &[&self.service, &self.claim]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::ClaimRunResponse| &reply.header)
+    }
+}
+
+impl Call for wire::GetJobRequest {
+    type Reply = wire::GetJobResponse;
+}
+
+impl Request for wire::GetJobRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::JOBS_GET_JOB,
+            label: "deploys",
+            is_read_only: true,
+            is_idempotent: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::JOBS_GET_JOB, &[&self.service])
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::GetJobResponse| &reply.header)
+    }
+}
+
+impl Call for wire::RequestRunRequest {
+    type Reply = wire::RequestRunResponse;
+}
+
+impl Request for wire::RequestRunRequest {
+    fn policy(&self) -> Policy {
+        Policy {
+            call: &calls::JOBS_REQUEST_RUN,
+            label: "deploys",
+            is_read_only: false,
+            is_idempotent: true,
+            configured_only: false,
+            wait_ms: 0,
+        }
+    }
+    fn protobuf(&self) -> Vec<u8> {
+        self.encode_to_vec()
+    }
+    fn rest(&self) -> RestRequest {
+        RestRequest::new(&calls::JOBS_REQUEST_RUN, &[&self.service]).json(self)
+    }
+    fn decode(&self, body: Encoded<'_>) -> Result<Reply, String> {
+        body.decode(|reply: &wire::RequestRunResponse| &reply.header)
+    }
+}
+
 impl Call for wire::BatchKeysRequest {
     type Reply = wire::BatchKeysResponse;
 }
