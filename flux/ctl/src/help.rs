@@ -98,8 +98,7 @@ const COMMAND_GROUPS: [(&str, &[(&str, &str)]); 6] = [
 const GLOBAL_FLAGS_SUMMARY: &str = "  --endpoints URLS       The registry's nodes [env: REGISTRY_ENDPOINTS]
   --context NAME         A cluster that `login` has stored
   --token TOKEN          The token [env: REGISTRY_TOKEN], or --token-file FILE
-  --ca-file FILE         The CA certificates that verify the nodes
-  --cert-file FILE       A client certificate, with --key-file FILE
+  --ca-file FILE         The nodes' CA; --cert-file and --key-file are for mTLS
   -o, --output FORMAT    `table` or `json`
   --timeout DURATION     How long each call may take [default: 5s]
   --root DIR             Use the host's files below this directory
