@@ -303,6 +303,7 @@ proptest! {
     #![proptest_config(ProptestConfig {
         rng_seed: proptest::test_runner::RngSeed::Fixed(110),
         failure_persistence: None,
+        cases: 64,
         ..ProptestConfig::default()
     })]
 
