@@ -6,7 +6,6 @@ The steps build on each other. The computer and the hosts are those of one_compu
 """
 
 import contextlib
-import json
 import re
 import shutil
 import subprocess

@@ -53,11 +53,9 @@ fn file_is_applied_once_and_its_description_changes_nothing() {
         }
         assert_eq!(state(&site), before);
 
-        // The balancer has the policy only after a restart, so it rejects the route, and the new service is taken back.
-        let outcome = apply(&site, &file, "").await;
-        assert_eq!(outcome.out, plan);
-        outcome.fails(6, "apply has stopped at web, and has not touched api");
-        assert!(!site.ctl("routes", &[]).await.ok().out.contains(SITE));
+        // Below `--root`, `apply` cannot wait for the balancer to take its settings.
+        let (balancers, _) = file.split_once("services:").unwrap();
+        apply(&site, &format!("{balancers}services: {{}}"), "").await.ok();
         site.hosts[0].stop_last().await;
         site.hosts[0].start_balancer();
         let is_connected = async || site.ctl("doctor", &[]).await.out.contains("1 balancer connected");

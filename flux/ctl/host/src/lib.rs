@@ -6,6 +6,7 @@
 //! | `membership` | `init`, `invite`, `join`, `hosts remove`, `recover` and `reset` |
 //! | `service` | `install`, `describe`, `uninstall` and `exec` |
 //! | `site` | `apply`, and `describe` for the whole cluster |
+//! | `installed` | What a host reports of a service, and the settings of each version |
 //! | `balancer_settings` | The `balancers` of `flux.yaml`, and how a host takes them over |
 //! | `upgrade`, `backup` | Upgrades, backups and restores |
 //! | `network`, `float` | A host's address and ports, and the floating address |
@@ -32,6 +33,7 @@ mod firewall;
 mod float;
 #[cfg(target_os = "linux")]
 mod heartbeat;
+mod installed;
 #[cfg(target_os = "linux")]
 mod membership;
 #[cfg(target_os = "linux")]

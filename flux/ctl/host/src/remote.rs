@@ -10,7 +10,6 @@
 //! | `description`, `exec` | The output of `describe`, and `exec --on` |
 //! | `backup` | `backup --on` |
 //! | `floating` | Moving VRRP to the visitors' network |
-//! | `installed` | What a host reports of its services |
 //! | `originals` | Which files of variables this machine has sent |
 //! | `releases` | The uploaded releases on a host |
 //!
@@ -22,7 +21,6 @@ pub mod command_line;
 pub(crate) mod description;
 mod exec;
 pub(crate) mod floating;
-pub(crate) mod installed;
 pub(crate) mod originals;
 mod package;
 pub(crate) mod protocol;

@@ -11,7 +11,7 @@ use flux_session::host::secret;
 use flux_session::registry::digests::{self, Setup};
 use flux_supervisor::{KEPT_VARIABLE, KeptLaunch, port_reference};
 
-use crate::remote::installed::{KeptSettings, VersionSettings};
+use crate::installed::{KeptSettings, VersionSettings};
 use crate::system::unit_syntax::assignments;
 
 const BEGIN: &str = "# `registryctl install` replaces the lines up to the next comment.\n";

@@ -10,8 +10,8 @@ use flux_session::files::dotenv::Variable;
 use proto::registry::v1 as wire;
 use serde::{Deserialize, Serialize};
 
-use super::installed::KeptSettings;
 use crate::balancer_settings::Settings;
+use crate::installed::KeptSettings;
 use crate::own_address::OwnAddress;
 
 /// Starts each reply. A login script may print other lines.
@@ -31,7 +31,7 @@ pub(crate) enum Request {
     Greet { name: String, address: String },
     /// Checks the words of an `install`. The reply is an [`Inspection`].
     Inspect { words: Vec<String> },
-    /// The reply has an [`Installed`](super::installed::Installed) for each service, by name.
+    /// The reply has an [`Installed`](crate::installed::Installed) for each service, by name.
     ListServices,
     /// Tries the words of an `install` without changing anything, and looks for `releases`. The reply is a [`Preview`].
     Preview { words: Vec<String>, sent: Sent, releases: Vec<(Place, String)> },

@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::config::record::is_name;
 use crate::config::service_files::{installed, kept_settings};
+use crate::installed::flag_words;
 use crate::remote::archive;
-use crate::remote::installed::flag_words;
 use crate::remote::protocol::{Archive, Holding};
 use crate::system::changes::write_file;
 use crate::system::unit_syntax::{assignments, words};

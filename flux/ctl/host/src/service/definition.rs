@@ -7,7 +7,7 @@ use super::Service;
 use super::run_flags::RunFlags;
 use super::sandbox::{self, MEMORY_DROP_IN, SANDBOX_DROP_IN};
 use crate::config::service_files::{other_flags, user_part};
-use crate::remote::installed::Flag;
+use crate::installed::Flag;
 
 /// A service's flags and command, without its variables and without what `install` adds by itself.
 pub(super) struct Definition {

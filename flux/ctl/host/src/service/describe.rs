@@ -7,9 +7,9 @@ use flux_session::{CliError, Session};
 use serde_json::json;
 
 use super::Service;
+use crate::installed::flag_words;
 use crate::remote::On;
 use crate::remote::description::Description;
-use crate::remote::installed::flag_words;
 use crate::remote::releases::Releases;
 use crate::system::unit_syntax::assignments;
 

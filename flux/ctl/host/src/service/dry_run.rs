@@ -12,7 +12,7 @@ use super::Service;
 use super::definition::Definition;
 use super::files::Files;
 use super::routes::{self, REMOVAL};
-use crate::remote::installed::{Flag, flag_words};
+use crate::installed::{Flag, flag_words};
 use crate::remote::releases::Releases;
 use crate::system::units;
 

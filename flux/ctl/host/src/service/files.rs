@@ -17,7 +17,7 @@ use super::{Service, hints};
 use crate::config::service_files::{
     command_text, env_file, with_digests, with_kept_settings, with_other_flags,
 };
-use crate::remote::installed::VersionSettings;
+use crate::installed::VersionSettings;
 use crate::remote::protocol::VARIABLES_SOURCE;
 
 /// What a service is to run from.

@@ -9,7 +9,7 @@ use clap::{ArgMatches, Args, Command, FromArgMatches};
 use flux_session::CliError;
 use flux_supervisor::{Run, parse_run};
 
-use crate::remote::installed::{Flag, VersionSettings, flag_words, is_of_version, values};
+use crate::installed::{Flag, VersionSettings, flag_words, is_of_version, values};
 use crate::system::unit_syntax::{assignments, words};
 
 /// The flags that name a path. The unit has another working directory.

@@ -12,7 +12,7 @@ use super::account::find_user;
 use super::acl::Subject;
 use super::writable::Writable;
 use crate::config::service_files::IMAGE_DROP_IN;
-use crate::remote::installed::Flag;
+use crate::installed::Flag;
 
 /// The least `--memory`. A smaller one lacks its unit, or leaves no room beside the supervisor.
 const MEMORY_BYTES_MIN: u64 = 16 << 20;

@@ -17,7 +17,7 @@ use super::definition::Definition;
 use super::run_flags::RunFlags;
 use super::variables::{read_variables, variables_text};
 use crate::config::service_files::{checksum_line, follows, installed, kept_settings, user_part};
-use crate::remote::installed::{Flag, Installed, KeptSettings, VersionSettings, is_of_version};
+use crate::installed::{Flag, Installed, KeptSettings, VersionSettings, is_of_version};
 use crate::remote::protocol::FromSite;
 
 /// What an `install` knows of the service's versions.

@@ -9,7 +9,7 @@ use futures_util::future::try_join_all;
 use proto::registry::v1 as wire;
 use wire::host_status::State;
 
-use crate::remote::installed::Installed;
+use crate::installed::Installed;
 use crate::remote::protocol::Request;
 use crate::remote::ssh::{self, Connection, Scope};
 

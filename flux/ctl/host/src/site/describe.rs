@@ -15,8 +15,8 @@ use super::cluster::Cluster;
 use super::keys::{self, Form, HOST_FLAGS};
 use super::service::CALL_FLAGS;
 use crate::balancer_settings::{Review, Settings};
+use crate::installed::{Flag, Installed, flag_words};
 use crate::remote::Kind;
-use crate::remote::installed::{Flag, Installed, flag_words};
 use crate::remote::protocol::Request;
 
 /// Keys in the order in which they are printed.

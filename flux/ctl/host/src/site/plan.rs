@@ -16,7 +16,7 @@ pub(super) use self::service::{Install, ServicePlan};
 use super::apply::Apply;
 use super::cluster::Cluster;
 use super::file::SiteFile;
-use crate::remote::installed::values;
+use crate::installed::values;
 
 pub(super) struct Plan<'a> {
     pub balancers: BalancersPlan,

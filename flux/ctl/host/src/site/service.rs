@@ -13,7 +13,7 @@ use super::file::{block, text, texts};
 use super::keys::{self, Form};
 use super::source::{self, Source};
 use crate::Parser;
-use crate::remote::installed::{Flag, flag_words, values};
+use crate::installed::{Flag, flag_words, values};
 use crate::remote::protocol::{Sent, VARIABLES_SOURCE};
 
 /// The flags that `install` and `service set` both have, apart from those of routes.

@@ -45,11 +45,11 @@ fn read(texts: &[&str]) -> Result<SiteFile, String> {
 
 /// Returns a line for each service, with all that the file says about it.
 fn summary(texts: &[&str]) -> Vec<String> {
-    let file = read(texts).unwrap();
+    let file = read(texts).expect("the file is valid");
     let line = |service: &super::service::Service| {
         let mut flags = service.flags.clone();
         flags.sort();
-        let sent = service.variables(&file.source).ok().unwrap().unwrap_or_default();
+        let sent = service.variables(&file.source).ok().expect("they are valid").unwrap_or_default();
         let words = [
             install_words(&service.name, &flags, &service.command()),
             service.on.iter().map(|host| format!("on={host}")).collect(),
@@ -73,7 +73,7 @@ fn keys_become_flags_and_services_follow_those_that_they_need() {
         [
             "install db --image postgres:{version} --internal --tcp-port 5432 -- --volume /data -- -c fsync=on on=c version=18.10",
             "install web --copies 2 --uses db -- /srv/web/{version}/server --port $PORT on=all upload=site/build \
-             route=shop.example.com MODE=live/0 URL=postgres://${DB_HOST}/shop/1",
+             route=shop.example.com/ MODE=live/0 URL=postgres://${DB_HOST}/shop/1",
             "install report --port none --uses db -- /srv/web/{version}/report on=all",
         ]
     );
@@ -109,7 +109,7 @@ fn second_file_overrides_and_removes_keys() {
     assert_eq!(
         summary(&[SITE, staging])[1..],
         ["install web --uses db -- /srv/web/{version}/server --port $PORT on=all upload=site/build \
-          route=staging.example.com MODE=test/0 URL=postgres://${DB_HOST}/shop/1"]
+          route=staging.example.com/ MODE=test/0 URL=postgres://${DB_HOST}/shop/1"]
     );
     let error = read(&[SITE, "services:\n  web:\n    copies: many\n"]).unwrap_err();
     assert!(error.starts_with("staging.yaml:3: web: invalid value 'many'"), "{error}");

@@ -8,8 +8,8 @@ use futures_util::future::try_join_all;
 use proto::registry::v1 as wire;
 
 use super::Changes;
+use crate::installed::{Flag, Installed, KeptSettings};
 use crate::remote::archive::Packed;
-use crate::remote::installed::{Flag, Installed, KeptSettings};
 use crate::remote::protocol::{FromSite, Holding, Place, Preview, Request, Sent};
 use crate::remote::{Kind, choose, common_digest_key, upload};
 use crate::site::apply::Apply;
