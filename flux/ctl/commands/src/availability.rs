@@ -10,8 +10,8 @@ use proto::registry::v1::{ListUnservedRoutesRequest, UnservedRoutes};
 use tokio::time::{Instant, sleep};
 
 /// How long to wait for the hosts' reports after an election. The leader gives up on a host after 8 s.
-pub(crate) const REPORTS_WAIT: Duration = Duration::from_secs(10);
-pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(250);
+const REPORTS_WAIT: Duration = Duration::from_secs(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The services that have a placement or an unserved route, by name.
 pub(crate) type Services = BTreeMap<String, Availability>;
@@ -41,14 +41,26 @@ pub(crate) async fn reported_placements(
     session: &Session<'_>,
     service: Option<&str>,
 ) -> Result<Vec<Placement>, Error> {
+    let read = async || Ok(session.client.placements(service).await?.value);
+    let mut placements =
+        await_reports(session, read, |all: &Vec<Placement>| !all.iter().any(|it| it.unreported)).await?;
+    for placement in placements.iter_mut().filter(|it| it.unreported) {
+        placement.problem = "its supervisor has not reported to the new leader".to_owned();
+    }
+    Ok(placements)
+}
+
+/// Repeats `read` until its result `is_complete`, or a new leader has given up on the reports.
+pub(crate) async fn await_reports<T>(
+    session: &Session<'_>,
+    read: impl AsyncFn() -> Result<T, Error>,
+    is_complete: impl Fn(&T) -> bool,
+) -> Result<T, Error> {
     let deadline = Instant::now() + REPORTS_WAIT;
     loop {
-        let mut placements = session.client.placements(service).await?.value;
-        if Instant::now() >= deadline || !placements.iter().any(|it| it.unreported) {
-            for placement in placements.iter_mut().filter(|it| it.unreported) {
-                placement.problem = "its supervisor has not reported to the new leader".to_owned();
-            }
-            return Ok(placements);
+        let result = read().await?;
+        if Instant::now() >= deadline || is_complete(&result) {
+            return Ok(result);
         }
         session.console.progress("waiting for the hosts to report to the new leader");
         sleep(POLL_INTERVAL).await;

@@ -7,9 +7,8 @@ use flux_session::Session;
 use proto::registry::v1::service_state::State;
 use proto::registry::v1::{ListServiceStatesRequest, ServiceProblem, ServiceState};
 use serde_json::{Value, json};
-use tokio::time::{Instant, sleep};
 
-use crate::availability::{POLL_INTERVAL, REPORTS_WAIT};
+use crate::availability::await_reports;
 
 /// The states by service.
 pub(crate) type States = BTreeMap<String, ServiceState>;
@@ -30,16 +29,10 @@ pub(crate) async fn read(session: &Session<'_>, service: &str) -> Result<States,
 
 /// Reads all states once a new leader has heard the reports, or has given up on them.
 pub(crate) async fn read_known(session: &Session<'_>) -> Result<States, Error> {
-    let deadline = Instant::now() + REPORTS_WAIT;
-    loop {
-        let states = read(session, "").await?;
-        let mut problems = states.values().flat_map(|state| &state.problems);
-        if Instant::now() >= deadline || problems.all(|problem| problem.state() != State::Unknown) {
-            return Ok(states);
-        }
-        session.console.progress("waiting for the hosts to report to the new leader");
-        sleep(POLL_INTERVAL).await;
-    }
+    let is_known = |states: &States| {
+        states.values().flat_map(|state| &state.problems).all(|problem| problem.state() != State::Unknown)
+    };
+    await_reports(session, async || read(session, "").await, is_known).await
 }
 
 /// Returns the name of a state, such as `failing`.
