@@ -225,7 +225,9 @@ def failures_leave_the_site_as_it_was(world: World) -> None:
     with visitors(world):
         edit(world, "command: [bin/miniflux]", "command: [bin/miniflux, -no-such-flag]")
         edit(world, f"route: {SITE}", f"route: [{SITE}, new.example.com]")
-        assert "has not touched worker, cleanup" in run(world, f"{APPLY} --version v4", 7)
+        output = run(world, f"{APPLY} --version v4", 7)
+        assert output.index("added new.example.com") < output.index("starting v4"), "a policy must precede the new version"
+        assert "has not touched worker, cleanup" in output
         assert "new.example.com" not in run(world, "registryctl routes")
         assert state(world) == before
 

@@ -29,7 +29,7 @@ const FREQUENT: &str = "*/2 * * * * *";
 const RARE: &str = "0 0 29 2 * Europe/Berlin";
 
 fn without_traffic(name: &str, nodes: usize) -> Options {
-    Options { nodes: nodes.try_into().expect("it is small"), balancers: 0, backends: 0, ..options(name) }
+    Options { nodes, balancers: 0, backends: 0, ..options(name) }
 }
 
 fn add_release(cluster: &Cluster, version: &str) {

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `install`, `describe`, `uninstall`, `exec` | The commands |
 //! | `definition`, `dry_run` | The command that its files stand for, and how another differs from that |
-//! | `run_flags`, `routes` | The flags that `install` passes to `run`, and the routes among them |
+//! | `install_flags`, `run_flags`, `routes` | The flags of `install`, those that it passes to `run`, and the routes among them |
 //! | `files`, `versions` | The files that a command stands for, and the settings that earlier versions keep |
 //! | `upkeep` | Its part in `upgrade`, `reset` and `hosts address` |
 //! | `restore` | Installing it again from a backup |
@@ -27,6 +27,7 @@ mod files;
 pub(super) mod findings;
 mod hints;
 pub(super) mod install;
+mod install_flags;
 mod nat;
 pub(super) mod ports;
 pub(super) mod prepare;

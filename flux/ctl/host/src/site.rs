@@ -9,12 +9,13 @@
 //! | `cluster` | What the registry and the hosts have |
 //! | `plan` | The difference between the two |
 //! | `steps` | Carrying out a plan |
-//! | `apply`, `describe` | The commands |
+//! | `flags`, `apply`, `describe` | The commands |
 
 pub mod apply;
 mod cluster;
 pub mod describe;
 mod file;
+mod flags;
 mod keys;
 mod plan;
 mod service;

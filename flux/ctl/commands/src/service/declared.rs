@@ -39,6 +39,8 @@ pub struct Update {
     set: Box<Set>,
     /// Each is a clause such as `add the route shop.example.com`.
     pub changes: Vec<String>,
+    /// Whether it adds or changes a route that has a policy.
+    pub protects: bool,
 }
 
 /// Returns the value of each of the [`SETTING_FLAGS`] that stores `settings`.
@@ -160,7 +162,8 @@ impl Declared {
                 changes.extend(names.iter().map(|name| format!("{verb} the route {name}")));
             }
         }
-        Ok((!changes.is_empty()).then_some(Update { set, changes }))
+        let protects = self.routes.iter().any(|route| !route.spec().policies.is_empty() && !is_listed(route));
+        Ok((!changes.is_empty()).then_some(Update { set, changes, protects }))
     }
 }
 

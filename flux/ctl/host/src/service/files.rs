@@ -8,7 +8,7 @@ use flux_session::{CliError, Session};
 use flux_supervisor::{KeptLaunch, Run, Variables, Words};
 
 use super::definition::OtherFlags;
-use super::install::Install;
+use super::install_flags::Install;
 use super::run_flags::{RunFlags, words_of};
 use super::sandbox::Sandbox;
 use super::variables::{VariableChanges, read_variables};

@@ -3,12 +3,12 @@
 use std::path::PathBuf;
 
 use flux_config::suggest::closest;
-use flux_config::yaml::{Entry, Node, Value};
+use flux_config::yaml::Entry;
 use flux_session::CliError;
 use serde_json::Map;
 
 use super::service::Service;
-use super::source::Source;
+use super::source::{Source, block, text};
 use crate::Parser;
 use crate::balancer_settings::{Invalid, Settings};
 use crate::yaml_json::to_json;
@@ -169,34 +169,5 @@ impl SiteFile {
             let next = waiting.iter().position(is_free).or_else(|| waiting.iter().position(has_release));
             self.services.push(waiting.remove(next.expect("the owner of a release follows no other")));
         }
-    }
-}
-
-fn describe(path: &[&str]) -> String {
-    path.join(".")
-}
-
-pub(super) fn block<'a>(source: &Source, path: &[&str], node: &'a Node) -> Result<&'a [Entry], CliError> {
-    match &*node.value {
-        Value::Map(entries) => Ok(entries),
-        _ => Err(source.error(path, format!("{} needs a block of keys, indented below it", describe(path)))),
-    }
-}
-
-pub(super) fn text<'a>(source: &Source, path: &[&str], node: &'a Node) -> Result<&'a str, CliError> {
-    let flaw = match &*node.value {
-        Value::Scalar { text, .. } => return Ok(text),
-        Value::Null => "has no value; give it one, or remove it",
-        Value::List(_) => "takes one value, and not a list",
-        Value::Map(_) => "takes text, and not a block of keys; put a value that has `{` or `: ` in quotes",
-    };
-    Err(source.error(path, format!("{} {flaw}", describe(path))))
-}
-
-/// Reads a list, for which a single value may stand.
-pub(super) fn texts<'a>(source: &Source, path: &[&str], node: &'a Node) -> Result<Vec<&'a str>, CliError> {
-    match &*node.value {
-        Value::List(items) => items.iter().map(|item| text(source, path, item)).collect(),
-        _ => Ok(vec![text(source, path, node)?]),
     }
 }

@@ -13,9 +13,9 @@ use serde_json::json;
 
 pub(super) use self::balancers::BalancersPlan;
 pub(super) use self::service::{Install, ServicePlan};
-use super::apply::Apply;
 use super::cluster::Cluster;
 use super::file::SiteFile;
+use super::flags::Apply;
 use crate::installed::values;
 
 pub(super) struct Plan<'a> {

@@ -9,9 +9,8 @@ use flux_routes::{RoutesFile, StoredRoute};
 use flux_session::CliError;
 use flux_session::files::dotenv::{self, Variable};
 
-use super::file::{block, text, texts};
 use super::keys::{self, Form};
-use super::source::{self, Source};
+use super::source::{self, Source, block, text, texts};
 use crate::Parser;
 use crate::installed::{Flag, flag_words, values};
 use crate::remote::protocol::{Sent, VARIABLES_SOURCE};

@@ -126,3 +126,28 @@ fn overlay(lower: &Node, upper: &Node) -> Node {
     let added = upper_entries.iter().filter(|above| entry(lower, &above.key).is_none()).cloned();
     Node { at: upper.at, value: Rc::new(Value::Map(merged.chain(added).collect())) }
 }
+
+pub(super) fn block<'a>(source: &Source, path: &[&str], node: &'a Node) -> Result<&'a [Entry], CliError> {
+    match &*node.value {
+        Value::Map(entries) => Ok(entries),
+        _ => Err(source.error(path, format!("{} needs a block of keys, indented below it", path.join(".")))),
+    }
+}
+
+pub(super) fn text<'a>(source: &Source, path: &[&str], node: &'a Node) -> Result<&'a str, CliError> {
+    let flaw = match &*node.value {
+        Value::Scalar { text, .. } => return Ok(text),
+        Value::Null => "has no value; give it one, or remove it",
+        Value::List(_) => "takes one value, and not a list",
+        Value::Map(_) => "takes text, and not a block of keys; put a value that has `{` or `: ` in quotes",
+    };
+    Err(source.error(path, format!("{} {flaw}", path.join("."))))
+}
+
+/// Reads a list, for which a single value may stand.
+pub(super) fn texts<'a>(source: &Source, path: &[&str], node: &'a Node) -> Result<Vec<&'a str>, CliError> {
+    match &*node.value {
+        Value::List(items) => items.iter().map(|item| text(source, path, item)).collect(),
+        _ => Ok(vec![text(source, path, node)?]),
+    }
+}

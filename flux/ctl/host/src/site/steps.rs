@@ -1,12 +1,12 @@
 //! Carries out a plan. Each step is a command that can be repeated, so a later `apply` continues after any of them.
 
 use flux_client::{DeployOptions, LockGuard};
-use flux_commands::service::declared::Declared;
+use flux_commands::service::declared::{Declared, Update};
 use flux_session::{CliError, Session};
 use futures_util::FutureExt;
 
-use super::apply::Apply;
 use super::cluster::{Cluster, Host, LABEL_PREFIX};
+use super::flags::Apply;
 use super::plan::{Install, Plan, Removal, ServicePlan};
 use super::service::install_words;
 use crate::balancer_settings::Difference;
@@ -67,53 +67,58 @@ impl Steps<'_> {
     ) -> Result<(), CliError> {
         let (service, name) = (plan.service, plan.service.name.as_str());
         Box::pin(self.send_releases(session, plan)).await?;
-        if plan.is_new
-            && let Err(error) = Box::pin(self.introduce(session, plan)).await
-        {
-            let undone = Box::pin(self.withdraw(session, name)).await;
-            return Err(after_undo(session, error, undone));
+        if plan.is_new {
+            Box::pin(self.introduce(session, plan)).await?;
         }
-        let due = Vec::from_iter(plan.installs.iter().filter(|install| install.is_due));
+        // The health check of a first copy takes its host name from a route, and a policy must precede the pages that it
+        // protects. Otherwise the old version keeps its routes for as long as it may have to stay.
+        let (early, late) = match &plan.update {
+            Some(update) if plan.is_new || update.protects => (Some(update), None),
+            update => (None, update.as_ref()),
+        };
+        let (due, mut done) = (Vec::from_iter(plan.installs.iter().filter(|install| install.is_due)), 0);
         if !due.is_empty() {
             originals::remember(session, name, &service.env_files, false).await;
         }
-        for (done, install) in due.iter().enumerate() {
-            if let Err(error) = Box::pin(self.install(session, name, install)).await {
-                let undone = match (plan.is_new, done) {
-                    (true, 0) => Box::pin(self.withdraw(session, name)).await,
-                    _ => Box::pin(self.restore(session, name, &due[..done])).await,
-                };
-                return Err(after_undo(session, error, undone));
+        let prepare = async {
+            self.store(session, name, early).await?;
+            for install in &due {
+                Box::pin(self.install(session, name, install)).await?;
+                done += 1;
             }
-        }
-        if let Some(version) = plan.version.as_ref().filter(|_| plan.deploys) {
+            Ok(())
+        };
+        let mut failure = Box::pin(prepare).await.err();
+        if let Some(version) = plan.version.as_ref().filter(|_| plan.deploys && failure.is_none()) {
             self.begin("apply-deploy")?;
             match Box::pin(flux_commands::run(session, &self.flags.deploy_command(name, version)?)).await {
                 Ok(()) => {}
-                // A deploy that goes on without this command needs the settings of its version.
                 Err(error @ (CliError::Exit(flux_commands::ROLLED_BACK) | CliError::Refused { .. })) => {
-                    let undone = Box::pin(self.restore(session, name, &due)).await;
-                    return Err(after_undo(session, error, undone));
+                    failure = Some(error)
                 }
+                // The deploy may go on without this command, and needs the settings of its version.
                 Err(error) => return Err(error),
             }
+        }
+        if let Some(error) = failure {
+            if let Err(second) = Box::pin(self.undo(session, plan, &due[..done], early.is_some())).await {
+                session.log_error(second);
+                session.log("warning: the previous settings are not back everywhere; `apply --dry-run` shows what differs");
+            }
+            return Err(error);
         }
         if !due.is_empty() {
             originals::remember(session, name, &service.env_files, true).await;
         }
-        if let Some(update) = plan.update.as_ref().filter(|_| !plan.is_new) {
-            self.begin("apply-routes")?;
-            session.log(&format!("{name}: changing its routes and settings"));
-            update.store(session).await?;
-        }
+        self.store(session, name, late).await?;
         for position in &plan.uninstalls {
             Box::pin(self.uninstall(session, name, *position)).await?;
         }
         Ok(())
     }
 
-    /// Gives the registry what the first copy of a service needs. Its health check takes the host name from a route.
-    async fn introduce(&self, session: &mut Session<'_>, plan: &ServicePlan<'_>) -> Result<(), CliError> {
+    /// Records that `apply` has created the service, and with which version.
+    async fn introduce(&self, session: &Session<'_>, plan: &ServicePlan<'_>) -> Result<(), CliError> {
         let name = &plan.service.name;
         self.begin("apply-label")?;
         let stored = session.client.keys().put(&format!("{LABEL_PREFIX}{name}"), "").await;
@@ -128,15 +133,42 @@ impl Steps<'_> {
             let recorded = Box::pin(session.client.deploy(name, version, DeployOptions::default())).await;
             recorded.map_err(|error| CliError::call(format!("cannot record {version} for {name}"), error))?;
         }
-        if let Some(update) = &plan.update {
-            self.begin("apply-routes")?;
-            update.store(session).await?;
-        }
         Ok(())
     }
 
-    /// Takes back what [`Steps::introduce`] has stored for a service that did not start.
-    async fn withdraw(&self, session: &mut Session<'_>, name: &str) -> Result<(), CliError> {
+    async fn store(
+        &self,
+        session: &mut Session<'_>,
+        name: &str,
+        update: Option<&Update>,
+    ) -> Result<(), CliError> {
+        let Some(update) = update else { return Ok(()) };
+        self.begin("apply-routes")?;
+        session.log(&format!("{name}: changing its routes and settings"));
+        update.store(session).await
+    }
+
+    /// Takes back the changes of a service whose step has failed. A new one stays once a host runs it.
+    async fn undo(
+        &self,
+        session: &mut Session<'_>,
+        plan: &ServicePlan<'_>,
+        installs: &[&Install],
+        has_new_routes: bool,
+    ) -> Result<(), CliError> {
+        let name = &plan.service.name;
+        if plan.is_new && !installs.is_empty() {
+            return Ok(());
+        }
+        Box::pin(self.restore_hosts(session, name, installs)).await?;
+        if has_new_routes {
+            Box::pin(self.restore_registry(session, name)).await?;
+        }
+        if plan.is_new { self.remove_label(session, name).await } else { Ok(()) }
+    }
+
+    /// Gives the service the routes and settings that it had.
+    async fn restore_registry(&self, session: &mut Session<'_>, name: &str) -> Result<(), CliError> {
         let earlier = Declared::of(name, &self.cluster.settings_of(name), &self.cluster.routes_of(name));
         let failed = |error| CliError::call(format!("cannot read {name}"), error);
         let settings = Box::pin(session.client.service_settings(name))
@@ -147,18 +179,14 @@ impl Steps<'_> {
             .remove(name);
         let routes = Box::pin(session.client.routes(Some(name))).await.map_err(failed)?.value.routes;
         let stored = Vec::from_iter(routes.iter().filter(|route| !route.definition.is_empty()));
-        if let Some(update) =
-            Box::pin(earlier.review(session, &settings.unwrap_or_default(), &stored, false)).await?
-        {
-            update.store(session).await?;
-        }
-        self.remove_label(session, name).await
+        let update = Box::pin(earlier.review(session, &settings.unwrap_or_default(), &stored, true)).await?;
+        self.store(session, name, update.as_ref()).await
     }
 
     /// Gives the hosts of `installs` the settings that they had. A host that lacked the service keeps it.
-    async fn restore(
+    async fn restore_hosts(
         &self,
-        session: &mut Session<'_>,
+        session: &Session<'_>,
         name: &str,
         installs: &[&Install],
     ) -> Result<(), CliError> {
@@ -199,10 +227,7 @@ impl Steps<'_> {
             Box::pin(self.uninstall(session, &removal.name, *position)).await?;
         }
         // It stays internal and protected for as long as a copy runs.
-        if let Some(update) = &removal.update {
-            self.begin("apply-routes")?;
-            update.store(session).await?;
-        }
+        self.store(session, &removal.name, removal.update.as_ref()).await?;
         match removal.is_complete {
             true => self.remove_label(session, &removal.name).await,
             false => Ok(()),
@@ -296,15 +321,4 @@ async fn run_on(session: &Session<'_>, host: &Host, words: Vec<String>, sent: Se
     connection.ask::<String>(session, &Request::Run { words, is_json: true, sent }).await?;
     connection.close(session).await;
     Ok(())
-}
-
-/// Returns the error of a step, and reports a failure to undo that step.
-fn after_undo(session: &Session<'_>, error: CliError, undone: Result<(), CliError>) -> CliError {
-    if let Err(second) = undone {
-        session.log_error(second);
-        session.log(
-            "warning: the previous settings are not back everywhere; `apply --dry-run` shows what differs",
-        );
-    }
-    error
 }

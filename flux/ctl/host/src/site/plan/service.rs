@@ -12,9 +12,9 @@ use crate::installed::{Flag, Installed, KeptSettings};
 use crate::remote::archive::Packed;
 use crate::remote::protocol::{FromSite, Holding, Place, Preview, Request, Sent};
 use crate::remote::{Kind, choose, common_digest_key, upload};
-use crate::site::apply::Apply;
 use crate::site::cluster::{Cluster, Host};
 use crate::site::file::SiteFile;
+use crate::site::flags::Apply;
 use crate::site::keys::HOST_FLAGS;
 use crate::site::service::{CALL_FLAGS, Service, install_words};
 
