@@ -129,10 +129,16 @@ async fn command(layout: &Layout) -> io::Result<Command> {
     Ok(command)
 }
 
+/// A fault that is found after the parsing, such as a file that cannot be opened, starts with its key instead of a position.
+fn unplaced(message: &str) -> Invalid {
+    let key = message.split_once(": ").map(|(key, _)| key).filter(|key| !key.contains(' '));
+    Invalid::at(&Vec::from_iter(key.into_iter().flat_map(|key| key.split('.'))), message)
+}
+
 /// Replaces the `FILE:LINE:COLUMN:` before a message by the keys at that place of `text`.
 fn locate(message: &str, file: &Path, text: &str) -> Invalid {
     let Some(rest) = message.strip_prefix(&format!("{}:", file.display())) else {
-        return Invalid::at(&[], message);
+        return unplaced(message);
     };
     let place = || {
         let (line, rest) = rest.split_once(':')?;
@@ -143,7 +149,7 @@ fn locate(message: &str, file: &Path, text: &str) -> Invalid {
         (Some((at, message)), Ok(Some(root))) => {
             Invalid { key: keys_at(&root, at), message: message.trim().to_owned() }
         }
-        _ => Invalid::at(&[], rest.trim()),
+        _ => unplaced(rest.trim()),
     }
 }
 
