@@ -53,7 +53,7 @@ services:
     release-of: web
     schedule: '*/10 * * * * *'
     ttl: 10s
-    command: [sh, -c, 'echo $FLUX_RUN_TIME >>$HOME/times; sleep 4; exec ./miniflux -run-cleanup-tasks']
+    command: [sh, -c, 'echo $FLUX_RUN $FLUX_RUN_TIME >>$HOME/times; sleep 4; exec ./miniflux -run-cleanup-tasks']
   db:
     on: host-3
     internal: true
@@ -165,7 +165,7 @@ def empty_hosts(world: World) -> None:
     assert status(world) == "200"
     check_copies(production(world), "v1", "./miniflux", "first")
     await_no_finding(world.computer)
-    run(world, "registryctl job run cleanup")
+    run(world, "registryctl job run cleanup >>requested")
 
 
 def repetitions_change_nothing(world: World) -> None:
@@ -210,7 +210,7 @@ def each_version_has_its_command(world: World) -> None:
         check_copies(production(world), "v2", "./miniflux", "second")
         world.hosts["b"].run("systemctl restart flux-run@web flux-run@worker")
         check_copies(production(world), "v2", "./miniflux", "second")
-        run(world, "registryctl job run cleanup")
+        run(world, "registryctl job run cleanup >>requested")
         assert "./miniflux" in run(world, "registryctl describe >described.yaml; cat described.yaml")
         run(world, "registryctl apply -f described.yaml")
         check_copies(production(world), "v2", "./miniflux", "second")
@@ -286,7 +286,11 @@ def job_survives_the_loss_of_its_host(world: World) -> None:
         world.computer.run("mv build build.away")
         run(world, APPLY)
     check_copies(production(world), "v6", "bin/miniflux", "fifth")
-    times = [line for host in production(world) for line in host.output("cat /var/lib/flux-run/cleanup/times").split()]
+    runs = [line.split() for host in production(world) for line in host.output("cat /var/lib/flux-run/cleanup/times").splitlines()]
+    # The time of a run on request may be that of a scheduled one.
+    requested = re.findall(r"run (\d+) has succeeded", world.computer.run("cat requested"))
+    times = [due for number, due in runs if number not in requested]
+    assert len(runs) == len(times) + 2 == len({number for number, _ in runs}), runs
     print(f"the job has run {len(times)} times")
     assert len(times) == len(set(times)) > 10, sorted(times)
 

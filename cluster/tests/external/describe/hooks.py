@@ -53,7 +53,8 @@ RULES_BEYOND_SCHEMA = (
     "surrounding spaces",
     "which is reserved",
     "^tcp_port: .* which flux uses itself",
-    # The syntax of routes, which are text with a grammar of their own, and of addresses.
+    # The syntax of routes and schedules, which are text with a grammar of their own, and of addresses.
+    "^schedule: is invalid: ",
     r"^routes\[\d+\]: ",
     "^rows: has an invalid route ",
     "^allow: .* is not an address or a range",

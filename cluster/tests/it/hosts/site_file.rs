@@ -91,6 +91,11 @@ fn file_is_applied_once_and_its_description_changes_nothing() {
         ] {
             assert!(plan.contains(change) && !plan.contains("swordfish"), "{plan}");
         }
+
+        apply(&site, &file.replace("  web:", "  shop:"), "--prune").await.fails(2, "belongs to web");
+        let without_policy = file[file.find("services:").unwrap()..].replace(", policy: office", "");
+        let log = apply(&site, &without_policy, "--allow-public").await.ok().err;
+        assert!(log.find("changing its routes").unwrap() < log.find("balancers: changing").unwrap(), "{log}");
     });
 }
 

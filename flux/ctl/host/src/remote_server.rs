@@ -290,6 +290,7 @@ async fn run_command(
     let mut command = parse(words, parser)?;
     match &mut command {
         Command::Install(install) => install.sent = Some(sent),
+        Command::Uninstall(uninstall) => uninstall.is_of_site = sent.site.is_some(),
         Command::Hosts { command: Some(HostsCommand::Float(float)) } => float.is_sent = true,
         _ => {}
     }

@@ -188,7 +188,7 @@ pub(crate) struct Sent {
 }
 
 /// What `apply` adds to an `install`. The variables that it sends are then all that the service has.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct FromSite {
     /// The version that the service runs, or empty.
     pub running: String,

@@ -31,6 +31,9 @@ pub struct Uninstall {
     pub(crate) host: Option<String>,
     #[command(flatten)]
     _on: crate::remote::On,
+    /// Whether it is a step of `apply`, which decides the routes and settings itself.
+    #[arg(skip)]
+    pub(crate) is_of_site: bool,
 }
 
 pub(crate) async fn run(
@@ -86,6 +89,9 @@ impl Service<'_> {
         self.remove_files(session, changes, &own_lines, flags.delete_variables)?;
         if !is_installed && revoked == 0 {
             return Ok("not installed");
+        }
+        if flags.is_of_site {
+            return Ok("removed");
         }
         session.log(&format!("{} keeps its user, its directory /{} and any routes", self.name, self.state));
         if self.seed()?.is_none()

@@ -135,7 +135,7 @@ impl Service<'_> {
         let Ok(containers) = self.containers(&run).await else { return };
         if let Some(names) = containers.volumes().await.ok().filter(|names| !names.is_empty()) {
             session.log(&format!(
-                "the volumes {} stay, and a later `install` uses them; to delete them, repeat this with --delete-volumes",
+                "the volumes {} stay, and a later `install` uses them; to delete them, run `uninstall` with --delete-volumes",
                 names.join(", ")
             ));
         }

@@ -32,7 +32,7 @@ flux.yaml:
 
 The keys of a service are the flags of `install` and `service set`. The command checks the whole file, prints the difference, and then changes one service after the other through `ssh`. It stops at the first failure, and repeating it continues.
 
-Exit codes: 0 applied, 2 an error in the file, 4 a host is unreachable, 6 refused or another `apply` runs, 7 a deploy was rolled back.";
+Exit codes: 0 applied, 1 a step has failed, 2 an error in the file, 4 a host is unreachable, 6 refused or another `apply` runs, 7 a deploy was rolled back.";
 
 /// The lock that keeps a second `apply` out.
 const LOCK: &str = "flux/apply/lock";

@@ -57,7 +57,7 @@ impl<'a> Plan<'a> {
         file: &'a SiteFile,
         cluster: &mut Cluster,
     ) -> Result<(Plan<'a>, Vec<(String, Changes)>), CliError> {
-        let (balancers, changes) = Box::pin(BalancersPlan::make(session, file, cluster)).await?;
+        let (balancers, changes) = Box::pin(BalancersPlan::make(session, file, cluster, flags.prune)).await?;
         let (mut services, mut all) =
             (Vec::<ServicePlan<'a>>::new(), vec![("balancers".to_owned(), changes)]);
         for service in &file.services {

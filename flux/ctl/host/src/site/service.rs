@@ -181,6 +181,10 @@ impl Service {
             all.extend(found);
         }
         for (name, value) in env {
+            // A mistyped entry may contain its secret.
+            if !dotenv::is_name(name) {
+                return Err(self.error(source, "env", "an entry has an invalid name; write NAME: VALUE"));
+            }
             let invalid = |flaw: &str| {
                 source.error(&["services", &self.name, "env", name], format!("the variable {name} {flaw}"))
             };

@@ -7,7 +7,7 @@ use futures_util::FutureExt;
 
 use super::cluster::{Cluster, Host, LABEL_PREFIX};
 use super::flags::Apply;
-use super::plan::{Install, Plan, Removal, ServicePlan};
+use super::plan::{BalancersPlan, Install, Plan, Removal, ServicePlan};
 use super::service::install_words;
 use crate::balancer_settings::Difference;
 use crate::remote::archive::Packed;
@@ -24,14 +24,8 @@ pub(super) struct Steps<'a> {
 
 impl Steps<'_> {
     pub async fn run(&mut self, session: &mut Session<'_>, mut plan: Plan<'_>) -> Result<(), CliError> {
-        let request = Request::ApplyBalancer(plan.balancers.settings);
-        for (position, changes) in plan.balancers.hosts {
-            self.begin("apply-balancer")?;
-            let Host { record, connection, .. } = &mut self.cluster.hosts[position];
-            if changes {
-                session.log(&format!("balancers: changing the settings on {}", record.name));
-            }
-            connection.ask::<Difference>(session, &request).await?;
+        if !plan.balancers.comes_last {
+            Box::pin(self.change_balancers(session, &plan.balancers)).await?;
         }
         for position in 0..plan.services.len() {
             if let Err(error) = Box::pin(self.change_service(session, &mut plan.services[position])).await {
@@ -44,6 +38,26 @@ impl Steps<'_> {
         }
         for removal in &plan.removals {
             Box::pin(self.remove(session, removal)).await?;
+        }
+        if plan.balancers.comes_last {
+            Box::pin(self.change_balancers(session, &plan.balancers)).await?;
+        }
+        Ok(())
+    }
+
+    async fn change_balancers(
+        &mut self,
+        session: &Session<'_>,
+        plan: &BalancersPlan,
+    ) -> Result<(), CliError> {
+        let request = Request::ApplyBalancer(plan.settings.clone());
+        for &(position, changes) in &plan.hosts {
+            self.begin("apply-balancer")?;
+            let Host { record, connection, .. } = &mut self.cluster.hosts[position];
+            if changes {
+                session.log(&format!("balancers: changing the settings on {}", record.name));
+            }
+            connection.ask::<Difference>(session, &request).await?;
         }
         Ok(())
     }
@@ -219,7 +233,8 @@ impl Steps<'_> {
         self.begin("apply-uninstall")?;
         let host = &self.cluster.hosts[position];
         session.log(&format!("{name}: uninstalling it on {}", host.record.name));
-        run_on(session, host, vec!["uninstall".to_owned(), name.to_owned()], Sent::default()).await
+        let sent = Sent { site: Some(FromSite::default()), ..Sent::default() };
+        run_on(session, host, vec!["uninstall".to_owned(), name.to_owned()], sent).await
     }
 
     async fn remove(&self, session: &mut Session<'_>, removal: &Removal) -> Result<(), CliError> {

@@ -75,7 +75,7 @@ impl Supervisor<'_, '_> {
             self.supervision.set_profile(settings.profile);
             return Reload::Ended(
                 reply,
-                Ok("the copies keep running, because their settings are the same".to_owned()),
+                Ok("the copies keep running, because their version keeps its settings".to_owned()),
             );
         }
         let given = &next.flags.instance.version;

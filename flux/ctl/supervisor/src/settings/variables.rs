@@ -147,7 +147,7 @@ impl Variables {
                     ),
                 };
                 return Err(format!(
-                    "the variable {name} {flaw}; {remedy}, or put the value in single quotes to keep its text"
+                    "the variable {name} {flaw}; {remedy}, or put the value in single quotes to keep its text; in the `env` of flux.yaml, `\\${{` keeps it"
                 ));
             }
         }

@@ -15,6 +15,8 @@ pub(in crate::site) struct BalancersPlan {
     pub settings: Settings,
     /// Positions in [`Cluster::hosts`], each with whether that host's settings change.
     pub hosts: Vec<(usize, bool)>,
+    /// Whether it removes a policy that a route has until the services have changed.
+    pub comes_last: bool,
 }
 
 impl BalancersPlan {
@@ -22,16 +24,19 @@ impl BalancersPlan {
         session: &Session<'_>,
         file: &SiteFile,
         cluster: &mut Cluster,
+        prunes: bool,
     ) -> Result<(BalancersPlan, Changes), CliError> {
         let settings = file.balancer_settings()?;
         let request = Request::ReviewBalancer(settings.clone());
         let balancers = cluster.hosts.iter_mut().enumerate();
-        let balancers = balancers.filter(|(_, host)| has_role(&host.record, "balancer") && !host.is_drained);
+        let balancers = balancers.filter(|(_, host)| {
+            (has_role(&host.record, "balancer") || has_role(&host.record, "internal")) && !host.is_drained
+        });
         let reviews = try_join_all(balancers.map(async |(position, host)| {
             host.connection.ask::<Review>(session, &request).await.map(|review| (position, review))
         }))
         .await?;
-        let (mut hosts, mut changes) = (Vec::new(), Changes::default());
+        let (mut hosts, mut changes, mut comes_last) = (Vec::new(), Changes::default(), false);
         for (position, Review { in_force, difference }) in reviews {
             let (name, difference) =
                 (&cluster.hosts[position].record.name, difference.map_err(|it| file.invalid(&it))?);
@@ -39,28 +44,32 @@ impl BalancersPlan {
                 |policy: &str| difference.keys.get(&format!("policies.{policy}")) == Some(&Change::Removed);
             let has_own =
                 |policy: &str| in_force.get("policies").is_some_and(|all| all.get(policy).is_some());
-            for service in &file.services {
-                let is_defined =
-                    |policy: &&str| file.defines_policy(policy) || has_own(policy) && !is_removed(policy);
-                if let Some(policy) =
-                    service.declared.routes.iter().flat_map(policies).find(|it| !is_defined(it))
-                {
-                    let message = format!(
-                        "the policy {policy:?} is not defined for {name}; add it to balancers.policies"
-                    );
-                    return Err(service.error(&file.source, "policy", message));
+            let (mut needs_new_policy, is_public) =
+                (false, has_role(&cluster.hosts[position].record, "balancer"));
+            for service in file.services.iter().filter(|_| is_public) {
+                for policy in service.declared.routes.iter().flat_map(policies) {
+                    if !file.defines_policy(policy) && (!has_own(policy) || is_removed(policy)) {
+                        let message = format!(
+                            "the policy {policy:?} is not defined for {name}; add it to balancers.policies"
+                        );
+                        return Err(service.error(&file.source, "policy", message));
+                    }
+                    needs_new_policy |= !has_own(policy);
                 }
             }
-            // The balancers change first, and would refuse the requests of such a route until its service has changed too.
+            // A balancer refuses the requests of a route whose policy it lacks.
             for info in &cluster.routes {
                 let Ok(route) = StoredRoute::from_json(&info.service, &info.definition) else { continue };
-                if let Some(policy) = policies(&route).find(|policy| is_removed(policy)) {
+                let Some(policy) = policies(&route).find(|policy| is_removed(policy)) else { continue };
+                let is_pruned = prunes && cluster.labelled.contains(&info.service);
+                if needs_new_policy || file.service(&info.service).is_none() && !is_pruned {
                     let message = format!(
-                        "the route {} of {} still has the policy {policy:?}; first apply the route's change, and then remove the policy",
+                        "the route {} of {} still has the policy {policy:?}; keep that policy until the route has changed",
                         info.name, info.service
                     );
                     return Err(file.source.error(&["balancers", "policies"], message));
                 }
+                comes_last = true;
             }
             let files = difference.files.iter().map(|(file, change)| (format!("the file {file}"), *change));
             for (what, change) in difference.keys.clone().into_iter().chain(files) {
@@ -73,7 +82,7 @@ impl BalancersPlan {
             }
             hosts.push((position, !difference.keys.is_empty() || !difference.files.is_empty()));
         }
-        Ok((BalancersPlan { settings, hosts }, changes))
+        Ok((BalancersPlan { settings, hosts, comes_last }, changes))
     }
 }
 

@@ -1,6 +1,7 @@
 //! How one service differs from the file: on each host, in its version, and in the registry.
 
 use flux_commands::service::declared::{ROUTE_FLAGS, Update};
+use flux_routes::StoredRoute;
 use flux_session::files::dotenv::ByName;
 use flux_session::registry::host_list::has_role;
 use flux_session::{CliError, Session};
@@ -73,6 +74,7 @@ impl<'a> ServicePlan<'a> {
     ) -> Result<(ServicePlan<'a>, Changes), CliError> {
         let (name, source) = (service.name.as_str(), &file.source);
         require_used_services(file, service, cluster)?;
+        require_free_routes(file, service, cluster)?;
         let (latest, running) = (cluster.latest(name), cluster.running_version(name));
         let is_new = cluster.records_with(name).next().is_none();
         let of_absent_hosts = cluster.recorded_version(name).filter(|_| !is_new && latest.is_none());
@@ -228,14 +230,15 @@ impl<'a> ServicePlan<'a> {
                 let packed = packed.map_err(|error| invalid(error.explain(&[]).1))?;
                 let is_same = holdings.contains(&&Holding::Present(Some(packed.archive.sha256.clone())));
                 let is_uploaded = holdings.iter().any(|holding| matches!(holding, Holding::Present(Some(_))));
-                if !self.deploys && !self.is_new && is_uploaded && !is_same {
+                let is_in_use = !self.deploys || cluster.previous_version(&service.name) == Some(version);
+                if is_in_use && !self.is_new && is_uploaded && !is_same {
                     return Err(CliError::Refused {
                         what: format!(
-                            "{} runs {version}, which has other files than {}",
+                            "the release {version} of {} is in use, and has other files than {}",
                             service.name,
                             directory.display()
                         ),
-                        hint: "give the new files a new version, or leave out --version; nothing was changed"
+                        hint: "give the new files a new version, or run the old ones with `registryctl deploy`; nothing was changed"
                             .to_owned(),
                     });
                 }
@@ -306,6 +309,20 @@ fn choose_hosts(
         return Err(invalid("on", format!("it runs on {}, which `on` lacks; {remedy}", record.name)));
     }
     Ok(chosen)
+}
+
+/// Fails if another service still has one of the routes, as after a renaming.
+fn require_free_routes(file: &SiteFile, service: &Service, cluster: &Cluster) -> Result<(), CliError> {
+    let wanted = Vec::from_iter(service.declared.routes.iter().flat_map(StoredRoute::matches));
+    for info in cluster.routes.iter().filter(|info| !wanted.is_empty() && info.service != service.name) {
+        let route = StoredRoute::from_json(&info.service, &info.definition);
+        if route.is_ok_and(|route| route.matches().iter().any(|one| wanted.contains(one))) {
+            let remedy = "take it from that service in one `apply`, and give it to this one in the next";
+            let message = format!("the route {} belongs to {}; {remedy}", info.name, info.service);
+            return Err(service.error(&file.source, "route", message));
+        }
+    }
+    Ok(())
 }
 
 /// Fails if `uses` names a service that is not internal, such as a misspelt one.
