@@ -139,6 +139,11 @@ def check_copies(hosts: list[Host], version: str, command: str, secret: str) -> 
         assert copies(host) == {(version, command, secret)}, (host.name, copies(host))
 
 
+def await_only_past_runs(world: World) -> None:
+    """A run that has failed or was lost stays a warning for ten minutes."""
+    eventually("doctor finds nothing else", lambda: {(it["check"], it["severity"]) for it in findings(world.computer)} <= {("jobs", "warning")}, 120)
+
+
 def add_postgres(world: World, host: Host) -> None:
     shutil.copytree(download(world.site, "postgresql"), host.root / "root/postgresql")
     script = re.sub(r"(?m)^   ", "", block("state.md", "sh", "initdb")).replace("/17/", "/15/")
@@ -296,10 +301,10 @@ def job_survives_the_loss_of_its_host(world: World) -> None:
 
     edit(world, "-run-cleanup-tasks", "-no-such-flag")
     run(world, APPLY)
-    eventually("doctor reports the failed run", lambda: any("cleanup" in it["message"] for it in findings(world.computer)))
+    eventually("doctor reports the failed run", lambda: any("has failed on" in it["message"] for it in findings(world.computer)))
     edit(world, "-no-such-flag", "-run-cleanup-tasks")
     run(world, APPLY)
-    await_no_finding(world.computer)
+    await_only_past_runs(world)
 
 
 def fourth_host(world: World) -> None:
@@ -309,7 +314,7 @@ def fourth_host(world: World) -> None:
         run(world, APPLY)
         check_copies([new], "v6", "bin/miniflux", "fifth")
         assert LOG in new.run("cat /etc/flux/balancer.yaml")
-        await_no_finding(world.computer)
+        await_only_past_runs(world)
         run(world, "registryctl rollback web; registryctl rollback worker")
     check_copies(production(world), "v5", "bin/miniflux", "fourth")
     world.computer.run("mv build.away build")
