@@ -6,8 +6,9 @@ use crate::{Pause, Table};
 
 #[test]
 fn tables_and_copy_states_keep_their_positions() {
-    let names = ["routes", "deploys", "certificates", "hosts", "pauses", "claims", "placements", "orders"];
-    assert_eq!(names.map(|name| name.parse::<Table>().unwrap() as u8), [0, 1, 2, 3, 4, 5, 6, 7]);
+    let names =
+        ["routes", "deploys", "certificates", "hosts", "pauses", "claims", "placements", "orders", "jobs"];
+    assert_eq!(names.map(|name| name.parse::<Table>().unwrap() as u8), [0, 1, 2, 3, 4, 5, 6, 7, 8]);
     let unknown = "Routes".parse::<Table>().unwrap_err();
     assert_eq!(unknown.to_string(), format!("must be one of {}", names.join(", ")));
     let states = [CopyState::Starting, CopyState::Ready, CopyState::Failed, CopyState::Stopping];
