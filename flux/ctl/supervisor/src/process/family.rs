@@ -119,8 +119,14 @@ impl Family {
     /// Returns the processes of the copy that `main` leads.
     pub fn processes(&self, main: Pid) -> Vec<Process> {
         let adopts_orphans = prctl::get_child_subreaper().unwrap_or(false);
+        // Every copy is scanned several times a second, so a scan must not descend into the other copies.
+        let is_own_child = |pid: Pid| match self.is_spawned(pid) {
+            true => pid == main,
+            false => Process::read(pid).is_some_and(|orphan| self.owner(&orphan) == Some(main)),
+        };
         let scan = |_| -> Vec<Process> {
-            let all = adopts_orphans.then(processes::descendants).flatten().unwrap_or_else(processes::all);
+            let below = adopts_orphans.then(|| processes::descendants(is_own_child)).flatten();
+            let all = below.unwrap_or_else(processes::all);
             let own = all.iter().filter(|process| self.owner(process) == Some(main));
             processes::descend(&all, own, |_| false).into_iter().cloned().collect()
         };

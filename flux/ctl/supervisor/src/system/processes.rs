@@ -216,15 +216,18 @@ pub(crate) async fn find<T: Default + Send + 'static>(
     tokio::task::spawn_blocking(|| search(all())).await.unwrap_or_default()
 }
 
-/// Returns the descendants of this process without reading any other, or `None` if the kernel does not list children.
-pub(crate) fn descendants() -> Option<Vec<Process>> {
+/// Returns the children of this process that `is_wanted` selects, and their descendants, or `None` if the kernel does not
+/// list children. It reads a file for each of their threads, and none for the threads of the other children.
+pub(crate) fn descendants(is_wanted: impl Fn(Pid) -> bool) -> Option<Vec<Process>> {
     if !is_available() || fs::metadata("/proc/thread-self/children").is_err() {
         return None;
     }
     // This process is also visited last, because it adopts the children of one that exits meanwhile.
-    let (mut found, mut parents) = (BTreeMap::new(), vec![getpid(); 2]);
+    let this = getpid();
+    let (mut found, mut parents) = (BTreeMap::new(), vec![this; 2]);
     while let Some(parent) = parents.pop() {
-        for child in children(parent).into_iter().filter_map(Process::read) {
+        let wanted = children(parent).into_iter().filter(|child| parent != this || is_wanted(*child));
+        for child in wanted.filter_map(Process::read) {
             let pid = child.pid;
             parents.extend(found.insert(pid, child).is_none().then_some(pid));
         }
@@ -261,4 +264,41 @@ pub(crate) fn descend<'a>(
         }
     }
     found
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::{BufRead, BufReader};
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    /// Returns how often this thread has called `read`.
+    fn reads() -> u64 {
+        let counters = fs::read_to_string("/proc/thread-self/io").unwrap();
+        counters.lines().find_map(|line| line.strip_prefix("syscr: ")).unwrap().parse().unwrap()
+    }
+
+    #[test]
+    fn scan_of_one_child_reads_nothing_below_the_others() {
+        // Each shell and its readers exit at the end of their input.
+        let start = |readers: u32| {
+            let script = format!("exec 3<&0; for n in $(seq {readers}); do cat <&3 & done; echo; wait");
+            let mut shell = Command::new("sh");
+            shell.args(["-c", &script]).stdin(Stdio::piped()).stdout(Stdio::piped());
+            let mut shell = shell.spawn().unwrap();
+            BufReader::new(shell.stdout.as_mut().unwrap()).read_line(&mut String::new()).unwrap();
+            shell
+        };
+        let mut shells = [start(2), start(200)];
+        let small = Pid::from_raw(shells[0].id().cast_signed());
+        let before = reads();
+        let found = descendants(|child| child == small).unwrap();
+        let cost = reads() - before;
+        for shell in &mut shells {
+            shell.wait().unwrap();
+        }
+        assert_eq!(found.len(), 3, "{found:?}");
+        assert!(cost < 200, "{cost} reads");
+    }
 }
