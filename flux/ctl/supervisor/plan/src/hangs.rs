@@ -3,7 +3,7 @@
 //!
 //! The drained copy is then *spared* for a while, because it may only be busy with work that no request waits for.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 use flux_records::supervision::CopyState::{Ready, Stopping};
@@ -16,7 +16,8 @@ use super::{Action, Dismissal, Plan, PlannedCopy, Role};
 /// this time too, and the relieved copy responds again.
 pub(super) const SUBSTITUTE_HOLD: Duration = Duration::from_secs(12);
 
-/// The first and the longest pause between two attempts. It doubles with each, and starts anew after [`CALM`] without one.
+/// The first and the longest pause between two attempts in one slot. It doubles with each, and starts anew after [`CALM`]
+/// without one.
 pub(super) const ATTEMPT_PAUSES: (Duration, Duration) = (Duration::from_secs(5), Duration::from_mins(5));
 const CALM: Duration = Duration::from_mins(15);
 
@@ -43,8 +44,8 @@ pub(super) enum Sparing {
 #[derive(Default)]
 pub(super) struct Hangs {
     attempt: Option<Attempt>,
-    /// When the last attempt has ended, and the pause that follows it.
-    pause: Option<(Instant, Duration)>,
+    /// When the last attempt in each slot has ended, and the pause that follows it.
+    pauses: BTreeMap<u32, (Instant, Duration)>,
     /// When copies were replaced, oldest first.
     replaced: VecDeque<Instant>,
     has_lost_registry: bool,
@@ -52,6 +53,7 @@ pub(super) struct Hangs {
 
 #[derive(Clone, Copy)]
 struct Attempt {
+    slot: u32,
     hung: u64,
     /// The hung copy's [`Health::silent_since`], which changes with any response.
     silent_since: Option<Instant>,
@@ -158,9 +160,8 @@ impl Plan {
     }
 
     fn begin_attempt(&mut self, now: Instant) {
-        let is_due = self.hangs.pause.is_none_or(|(ended, pause)| now >= ended + pause)
-            && !self.copies.iter().any(|copy| copy.is_dismissed && !copy.is_spared());
-        if !is_due || self.is_changing() || self.hangs.has_lost_registry {
+        let has_extra_copy = self.copies.iter().any(|copy| copy.is_dismissed && !copy.is_spared());
+        if has_extra_copy || self.is_changing() || self.hangs.has_lost_registry {
             return;
         }
         let is_hung = |copy: &&PlannedCopy| {
@@ -168,6 +169,7 @@ impl Plan {
                 && copy.is_healthy()
                 && self.has_been_silent(copy, now)
                 && copy.is_among(&self.orders.stalled)
+                && self.hangs.pauses.get(&copy.slot).is_none_or(|(ended, pause)| now >= *ended + *pause)
         };
         let Some(hung) = self.copies.iter().filter(is_hung).min_by_key(|copy| copy.silent_since()) else {
             return;
@@ -175,21 +177,21 @@ impl Plan {
         let PlannedCopy { id, release, slot, .. } = *hung;
         let silent_since = hung.silent_since();
         if !self.can_overlap() {
-            return self.end_attempt(Some((id, Dismissal::Hung)), now);
+            return self.end_attempt(slot, Some((id, Dismissal::Hung)), now);
         }
         self.start(
             &Goal { release, copies: 1, role: Role::Substitute, comparison: None, stops_first: false },
             slot,
         );
         self.hangs.attempt =
-            Some(Attempt { hung: id, silent_since, substitute: self.last_id, ready_since: None });
+            Some(Attempt { slot, hung: id, silent_since, substitute: self.last_id, ready_since: None });
     }
 
     fn advance_attempt(&mut self, mut attempt: Attempt, now: Instant) {
         let live = |id: u64| self.copies.iter().find(|copy| copy.id == id && copy.is_live());
         let (Some(hung), Some(substitute)) = (live(attempt.hung), live(attempt.substitute)) else {
             // The one that is left keeps the slot.
-            return self.end_attempt(None, now);
+            return self.end_attempt(attempt.slot, None, now);
         };
         let is_ready = substitute.state == Ready;
         let has_served = is_ready && now >= *attempt.ready_since.get_or_insert(now) + SUBSTITUTE_HOLD;
@@ -211,15 +213,15 @@ impl Plan {
             None
         };
         match loser {
-            Some(_) => self.end_attempt(loser, now),
+            Some(_) => self.end_attempt(attempt.slot, loser, now),
             None => self.hangs.attempt = Some(attempt),
         }
     }
 
-    fn end_attempt(&mut self, loser: Option<(u64, Dismissal)>, now: Instant) {
-        let recent = self.hangs.pause.filter(|(ended, _)| now < *ended + CALM);
+    fn end_attempt(&mut self, slot: u32, loser: Option<(u64, Dismissal)>, now: Instant) {
+        let recent = self.hangs.pauses.get(&slot).copied().filter(|(ended, _)| now < *ended + CALM);
         let pause = recent.map_or(ATTEMPT_PAUSES.0, |(_, pause)| ATTEMPT_PAUSES.1.min(pause * 2));
-        self.hangs.pause = Some((now, pause));
+        self.hangs.pauses.insert(slot, (now, pause));
         self.hangs.attempt = None;
         let Some((id, why)) = loser else { return };
         self.hangs.replaced.extend((why == Dismissal::Hung).then_some(now));

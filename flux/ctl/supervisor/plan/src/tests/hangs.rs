@@ -81,6 +81,23 @@ fn failed_substitutes_end_no_supervisor_and_the_pauses_grow() {
 }
 
 #[test]
+fn replacement_in_one_slot_does_not_delay_the_next_slot() {
+    let mut host = Host::serving(|settings| {
+        settings.hang_policy = Some(HangPolicy { after: HANG, is_explicit: false });
+    });
+    host.plan.settings.profile.copies = 3;
+    assert_eq!(host.act() + &host.ready(2) + &host.ready(3), "start 2 v1, start 3 v1");
+    for copy in 1..=3 {
+        host.check(copy, true);
+    }
+    assert_eq!(host.order("v1", None, 0, stalled(&["1", "2", "3"])) + &host.wait(HANG), "start 4 v1");
+    for (hung, next) in [(1, "start 5 v1"), (2, "start 6 v1"), (3, "")] {
+        assert_eq!(host.ready(hung + 3) + &host.wait(SUBSTITUTE_HOLD), format!("Hung {hung}"));
+        assert_eq!(host.end(hung), next);
+    }
+}
+
+#[test]
 fn attempt_needs_the_registry_and_its_consent_and_no_deploy() {
     let obstacles: [fn(&mut Host); 4] = [
         |host| host.plan.set_lost_registry(true),
