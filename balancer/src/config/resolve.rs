@@ -7,7 +7,7 @@ use std::time::Duration;
 use flux_client::rotation::KEEP_EXPIRED;
 
 use super::args::Flags;
-use super::error::{Error, positive, shorten, within};
+use super::error::{Error, positive, within};
 use super::file::File;
 use super::listeners::{self, Listener};
 use super::values::GoDuration;
@@ -153,7 +153,7 @@ pub fn resolve(flags: Flags, mut file: File) -> Result<Config, Error> {
         features,
         route_lines: compiled.lines,
         digests: Default::default(),
-        warnings: warnings.iter().map(|warning| shorten(warning)).collect(),
+        warnings: warnings.iter().map(|warning| flux_config::shorten(warning)).collect(),
         workers: within("workers", flags.workers.or(file.workers).unwrap_or(cores.max(2)), 1, 1024)?,
         io_uring: file.io_uring.unwrap_or(true),
         state_dir,

@@ -16,6 +16,12 @@ fn load(bytes: &[u8]) -> Result<String, String> {
 }
 
 #[test]
+fn syntax_error_quotes_only_the_start_of_a_long_line() {
+    let error = load(format!("name: a: {}\n", "b ".repeat(100_000)).as_bytes()).expect_err("invalid");
+    assert!(error.contains("invalid YAML in \"name: a: b") && error.len() < 300, "{error:.400}");
+}
+
+#[test]
 fn spellings_of_a_file_give_the_configuration_of_its_flags() {
     let flags = ["node", "--id=2", "--name=1.10", "--members=1=a:71,2=[fd00::2]:72", "--no-instance-metrics"];
     let expected = format!("{:?}", Args::parse_from(flags).check().expect("valid"));

@@ -5,12 +5,18 @@ use serde_saphyr::{Error, ExternalMessageSource, MessageFormatter, UserMessageFo
 
 use super::document::{DEPTH_MAX, VALUES_MAX};
 use super::problem::{Location, Problem};
+use crate::shorten;
 
 const INDENTATION: &str = "check the indentation: the keys of a block must start in the same column, and each must \
                            be followed by a colon and a space";
 
 /// Describes why `text` is not a document.
 pub fn explain(text: &str, error: &Error) -> Problem {
+    let problem = describe(text, error);
+    Problem { message: shorten(&problem.message), ..problem }
+}
+
+fn describe(text: &str, error: &Error) -> Problem {
     let at = error.location().map_or(Location { line: 1, column: 1 }, Location::from);
     let message = match error.original_error() {
         Error::ExternalMessage { source, .. } if let ExternalMessageSource::Parser(error) = &**source => {
