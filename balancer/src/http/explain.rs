@@ -38,6 +38,9 @@ pub struct ExplainRequest {
     pub tried: Vec<String>,
 }
 
+/// How many endpoints of other services an explanation lists.
+const FOREIGN_ENDPOINTS_MAX: usize = 100;
+
 /// The route, endpoint and outcome of a request, with the reason for each.
 #[derive(Debug, Serialize, JsonSchema)]
 pub struct Explanation {
@@ -56,7 +59,7 @@ pub struct Explanation {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schemars(with = "String")]
     picked: Option<String>,
-    /// All endpoints, sorted by id, with those of the request's service first. Empty if the request needs none.
+    /// The endpoints of the request's service, and then up to 100 others, sorted by id. Empty if the request needs none.
     endpoints: Vec<Candidate>,
 }
 
@@ -342,10 +345,10 @@ fn forwarded(table: &Table, route: &Route, question: &ExplainRequest, request: &
     }
     let evaluator = Evaluator::new(table, target, load_balancing, &tried, picked, &why);
     let is_foreign = |entry: &Entry| !evaluator.known.contains_key(&entry.endpoint.key);
-    let mut endpoints =
-        Vec::from_iter(table.entries().map(|entry| (is_foreign(entry), evaluator.candidate(entry))));
-    endpoints.sort_by(|a, b| (a.0, &a.1.id).cmp(&(b.0, &b.1.id)));
-    let endpoints = endpoints.into_iter().map(|(_, candidate)| candidate).collect();
+    let mut entries = Vec::from_iter(table.entries());
+    entries.sort_by_cached_key(|entry| (is_foreign(entry), entry.endpoint.id.clone()));
+    entries.truncate(entries.partition_point(|entry| !is_foreign(entry)) + FOREIGN_ENDPOINTS_MAX);
+    let endpoints = entries.into_iter().map(|entry| evaluator.candidate(entry)).collect();
     let picked = picked.map(|entry| entry.endpoint.id.to_string());
     Explanation { outcome, why: why.clone(), picked, endpoints, ..Explanation::of(table) }
 }
