@@ -92,7 +92,7 @@ pub struct Args {
     /// Maximum election timeout in milliseconds
     #[arg(long, env = "REGISTRY_ELECTION_MAX_MS", default_value_t = 600, value_parser = millis::<u64>(0..=TIMER_MS_MAX))]
     pub election_max_ms: u64,
-    /// Take a snapshot after this many log entries, or after 64 MiB of entries. A large key store lengthens the interval
+    /// Take a snapshot after this many log entries, or after 64 MiB of entries. A large snapshot lengthens the interval
     #[arg(long, env = "REGISTRY_SNAPSHOT_EVERY", default_value_t = 10_000, value_parser = number::<u64>(1..=u64::MAX))]
     pub snapshot_every: u64,
     /// Log entries to keep after a snapshot, so that a slightly lagging node can catch up from the log

@@ -10,9 +10,9 @@ use std::{
 };
 
 use flux_input::command;
-use openraft::{Raft, ServerState, async_runtime::watch::WatchReceiver};
+use openraft::{Raft, ServerState, async_runtime::watch::WatchReceiver, errors::Fatal};
 use registry_catalog::{Catalog, FEATURE_LEVEL_MIN};
-use tokio::{task::JoinHandle, time::Instant};
+use tokio::{sync::oneshot, task::JoinHandle, time::Instant};
 use tokio_util::task::TaskTracker;
 
 pub use self::quarantine::Quarantine;
@@ -129,6 +129,14 @@ impl Node {
 
     pub fn raft(&self) -> &Raft<Types, StateMachine> {
         &self.raft
+    }
+
+    /// Returns the id of the last entry in Raft's log.
+    pub async fn last_log_id(&self) -> Result<Option<LogId>, Fatal<Types>> {
+        // `Raft::with_raft_state` logs an error if its caller has been cancelled.
+        let (sender, receiver) = oneshot::channel();
+        self.raft.external_request(|state| _ = sender.send(state.log_ids.last().copied())).await?;
+        receiver.await.map_err(|_| Fatal::Stopped)
     }
 
     pub fn peers(&self) -> &Peers {

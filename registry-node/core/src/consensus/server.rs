@@ -216,8 +216,7 @@ fn shares_history(node: &Node, vote: &Vote, told: impl IntoIterator<Item = LogId
 async fn check_candidate(node: &Node, last: Option<LogId>) -> Result<(), Status> {
     let committed = node.peers().known_commit();
     if committed.is_after(last) {
-        let own =
-            node.raft().with_raft_state(|state| state.log_ids.last().copied()).await.map_err(stopped)?;
+        let own = node.last_log_id().await.map_err(stopped)?;
         if committed.is_after(own) {
             return Err(Status::failed_precondition("the candidate lacks committed entries"));
         }

@@ -92,7 +92,7 @@ impl Consensus {
         let (applied, checkpoints, spacing, snapshot_disk_full) =
             (machine.applied(), machine.checkpoints(), machine.spacing(), machine.snapshot_disk_full());
         let peers = Peers::new(config, bootstrapped.cluster_id.clone(), dial);
-        let network = Network::new(config, peers.clone());
+        let network = Network::new(config, peers.clone(), spacing.clone());
         let settings = Config { enable_elect: recovered.quarantine.is_none(), ..settings(config)? };
         let raft = Raft::new(config.id, Arc::new(settings), network.clone(), log, machine).await;
         let raft = raft.map_err(cannot_start)?;

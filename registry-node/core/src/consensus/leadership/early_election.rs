@@ -201,8 +201,7 @@ impl Elections {
         if !membership.voter_ids().any(|voter| voter == id) {
             return false;
         }
-        let last_log_id = self.node.raft().with_raft_state(|state| state.log_ids.last().copied()).await;
-        let Ok(last_log_id) = last_log_id else { return false };
+        let Ok(last_log_id) = self.node.last_log_id().await else { return false };
         let others = membership.voter_ids().filter(|voter| ![id, vote.leader_id.node_id].contains(voter));
         let next = Vote::new(vote.leader_id.term + 1, id);
         let requests: Vec<_> = others

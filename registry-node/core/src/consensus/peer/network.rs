@@ -42,7 +42,7 @@ use crate::{
     consensus::{
         codec,
         error::Error,
-        store::state_machine::StateMachine,
+        store::{snapshot_spacing::SnapshotSpacing, state_machine::StateMachine},
         types::{Address, Chunks, LogId, Payload, Snapshot, Types, Vote, quorum_silence},
     },
 };
@@ -71,10 +71,11 @@ struct Inner {
     outgoing: Mutex<(Option<LogId>, Weak<Chunks>)>,
     /// When a peer last accepted a chunk of a snapshot.
     chunk_sent: std::sync::Mutex<Option<Instant>>,
+    spacing: SnapshotSpacing,
 }
 
 impl Network {
-    pub fn new(config: &Config, peers: Peers) -> Self {
+    pub fn new(config: &Config, peers: Peers, spacing: SnapshotSpacing) -> Self {
         let (raft, reverts, refusals) = (OnceLock::new(), Reverts::default(), Refusals::default());
         Self(Arc::new(Inner {
             timers: config.timers,
@@ -84,6 +85,7 @@ impl Network {
             refusals,
             outgoing: Mutex::default(),
             chunk_sent: Default::default(),
+            spacing,
         }))
     }
 
@@ -105,6 +107,7 @@ impl Network {
     /// Returns the chunks of a snapshot, or `None` if a newer one has replaced it.
     async fn chunks_of(&self, snapshot: Snapshot) -> std::io::Result<Option<Arc<Chunks>>> {
         let (mut outgoing, last) = (self.0.outgoing.lock().await, snapshot.meta.last_log_id);
+        self.0.spacing.note_transfer(last.map_or(0, |id| id.index));
         if let Some(chunks) = outgoing.1.upgrade().filter(|_| outgoing.0 == last) {
             return Ok(Some(chunks));
         }

@@ -86,7 +86,7 @@ impl StateMachine {
         self.checkpoints.clone()
     }
 
-    /// Returns the handle through which an operator demands a snapshot.
+    /// Returns the handle through which an operator demands a snapshot, and a transfer postpones the next one.
     pub fn spacing(&self) -> SnapshotSpacing {
         self.spacing.clone()
     }
@@ -173,8 +173,7 @@ impl RaftStateMachine<Types> for StateMachine {
     /// Returns `None` while it is too early for a snapshot, or there is no space for it. A failed snapshot would stop
     /// the node, but a delay is harmless.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
-        if !force && !self.spacing.allows(&self.store, self.watchable.read(|catalog| catalog.keys().bytes()))
-        {
+        if !force && !self.spacing.allows(&self.store) {
             return None;
         }
         let space = check_snapshot_space(&self.watchable, &self.store).await;

@@ -504,7 +504,7 @@ async fn link_with_response(answer: &impl Message) -> Link {
 pub fn network_to(peer: Wire) -> Network {
     let config = Config { dir: "/one".into(), ..Config::default() };
     let peers = Peers::new(&config, "a cluster".into(), Arc::new(move |_: &str, _| peer.clone()));
-    Network::new(&config, peers)
+    Network::new(&config, peers, Default::default())
 }
 
 /// Returns a gRPC response that contains `message`.

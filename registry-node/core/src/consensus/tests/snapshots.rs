@@ -1,6 +1,11 @@
 //! Taking, serving, sending and receiving a snapshot must neither block other tasks nor wait indefinitely.
 
-use std::{cell::RefCell, future::pending, sync::atomic::Ordering, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    future::pending,
+    sync::atomic::Ordering,
+    time::Duration,
+};
 
 use http_body_util::BodyExt;
 use openraft::{RaftNetworkFactory, RaftNetworkV2, errors::StreamingError, network::RPCOption};
@@ -27,7 +32,7 @@ use super::{
     },
     SingleNode,
     malformed_messages::{answered, network_to},
-    trio::{TEST_TIMEOUT, Trio, registration},
+    trio::{TEST_TIMEOUT, Trio, registration, registration_at},
 };
 use crate::config::Config;
 
@@ -41,6 +46,40 @@ async fn snapshot_is_served_without_disk_access() {
     let asked = Instant::now();
     let snapshot = leader.consensus.0.node.raft().get_snapshot().await.expect("it runs");
     assert_eq!((snapshot.is_some(), asked.elapsed()), (true, Duration::ZERO));
+}
+
+/// In unit tests, 1 MiB of entries triggers a snapshot. This one has 2 MB of instances, and no keys.
+#[tokio::test(start_paused = true)]
+async fn log_outgrows_a_large_snapshot_before_the_next_and_fourfold_after_a_transfer() {
+    let trio = Trio::start().await;
+    let leader = trio.leader().await;
+    let follower = trio.others(leader.id).next().expect("a follower");
+    let rounds = Cell::new(0);
+    let snapshot_after = async |writes_of_20_kb: u32| {
+        let url = rounds.replace(rounds.get() + 1).to_string().repeat(20_000);
+        for number in 0..writes_of_20_kb {
+            let write = registration_at(&format!("large-{}", number % 100), &url);
+            leader.consensus.propose(write, Instant::now() + TEST_TIMEOUT).await.expect("a quorum");
+        }
+        sleep(Duration::from_secs(10)).await;
+        leader.consensus.status().snapshot_index
+    };
+    snapshot_after(100).await;
+    let first = leader.consensus.snapshot().await.expect("enough disk space");
+    assert_eq!(snapshot_after(75).await, first);
+    assert!(snapshot_after(50).await > first);
+
+    trio.cut(follower.id, true);
+    for _ in 0..1_300 {
+        leader.register("small").await.expect("a quorum of two");
+    }
+    let sent = leader.consensus.snapshot().await.expect("enough disk space");
+    sleep(Duration::from_secs(1)).await;
+    trio.cut(follower.id, false);
+    sleep(TEST_TIMEOUT).await;
+    assert_eq!(follower.consensus.status().snapshot_index, sent);
+    assert_eq!(snapshot_after(350).await, sent);
+    assert!(snapshot_after(100).await > sent);
 }
 
 /// Raft takes one snapshot at a time, and the one in progress lacks the later entries.

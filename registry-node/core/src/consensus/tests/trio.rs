@@ -133,7 +133,7 @@ impl Trio {
         let wire = BoxCloneSyncService::new(node.server.service().map_err(|never| match never {}));
         let peers =
             Peers::new(&config, node.consensus.cluster_id(), Arc::new(move |_: &str, _| wire.clone()));
-        Network::new(&config, peers)
+        Network::new(&config, peers, Default::default())
     }
 
     /// Returns node `id`.
