@@ -5,7 +5,12 @@ use std::{borrow::Cow, sync::Arc};
 
 use compact_str::CompactString;
 
-use super::{Catalog, InstanceId, Protocol, Record, ServiceName, Spec, cow_map::CowMap};
+use super::{
+    Catalog, InstanceId, Protocol, Record, ServiceName, Spec, Status, WEIGHT_DEFAULT, cow_map::CowMap,
+};
+
+/// The attribute that holds Consul's `Weights.Passing`, if the client has given it.
+pub const WEIGHT_ATTRIBUTE: &str = "weight_passing";
 
 /// Returns `name` in ASCII lower case, the form in which lookups compare service names.
 pub fn fold_name(name: &str) -> Cow<'_, str> {
@@ -45,6 +50,18 @@ impl<T: AsRef<str> + Clone> Index<T> {
     fn get<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a T> + use<'a, T> {
         self.0.get(key).into_iter().flat_map(CowMap::keys)
     }
+
+    /// Iterates over the values that `key` has here and `other_key` has in `other`, at the cost of the smaller set.
+    fn common<'a>(
+        &'a self,
+        key: &str,
+        other: &'a Index<T>,
+        other_key: &str,
+    ) -> impl Iterator<Item = &'a T> + use<'a, T> {
+        let sets = self.0.get(key).zip(other.0.get(other_key));
+        let by_size = sets.map(|(a, b)| if a.len() <= b.len() { (a, b) } else { (b, a) });
+        by_size.into_iter().flat_map(|(small, large)| small.keys().filter(|value| large.get(value).is_some()))
+    }
 }
 
 /// The ids of the foreign instances by client id, node and check id.
@@ -53,6 +70,10 @@ pub struct ForeignIndex {
     client_ids: Index<InstanceId>,
     nodes: Index<InstanceId>,
     checks: Index<InstanceId>,
+    /// The instances of Consul that are not draining and have the default weight, by service.
+    unweighted: Index<InstanceId>,
+    /// The other ones that are not draining.
+    weighted: Index<InstanceId>,
 }
 
 impl ForeignIndex {
@@ -70,6 +91,12 @@ impl ForeignIndex {
         change(&mut self.nodes, &foreign.node, &spec.id);
         for check in &foreign.checks {
             change(&mut self.checks, &check.id, &spec.id);
+        }
+        if foreign.protocol == Protocol::Consul && spec.status != Status::Draining {
+            let passing = foreign.attributes.get(WEIGHT_ATTRIBUTE);
+            let is_default = spec.weight == WEIGHT_DEFAULT && passing.is_none_or(|passing| passing == "1");
+            let index = if is_default { &mut self.unweighted } else { &mut self.weighted };
+            change(index, spec.service.as_str(), &spec.id);
         }
     }
 }
@@ -120,6 +147,39 @@ impl Catalog {
     /// Iterates in id order over the instances that have a check with this id.
     pub fn find_check<'a>(&'a self, check_id: &str) -> impl Iterator<Item = &'a Arc<Record>> + use<'a> {
         self.indexed(&self.foreign.checks, check_id)
+    }
+
+    /// Returns the instance that has this client id on a Consul node.
+    pub fn find_on_node(&self, node: &str, client_id: &str) -> Option<&Arc<Record>> {
+        self.on_consul_node(node, &self.foreign.client_ids, client_id).next()
+    }
+
+    /// Iterates in id order over the instances on a Consul node that have a check with this id.
+    pub fn find_check_on_node<'a>(
+        &'a self,
+        node: &str,
+        check_id: &str,
+    ) -> impl Iterator<Item = &'a Arc<Record>> + use<'a> {
+        self.on_consul_node(node, &self.foreign.checks, check_id)
+    }
+
+    /// Returns the instances of `service` that have Consul's default weight, if another one has a different weight.
+    /// Draining instances are left out, because writing one again would end the barrier of its drain.
+    pub fn unweighted_beside_weighted(&self, service: &ServiceName) -> Vec<Arc<Record>> {
+        if !self.foreign.weighted.contains(service.as_str()) {
+            return Vec::new();
+        }
+        self.indexed(&self.foreign.unweighted, service.as_str()).cloned().collect()
+    }
+
+    fn on_consul_node<'a>(
+        &'a self,
+        node: &str,
+        index: &'a Index<InstanceId>,
+        key: &str,
+    ) -> impl Iterator<Item = &'a Arc<Record>> + use<'a> {
+        let records = self.foreign.nodes.common(node, index, key).filter_map(|id| self.get(id));
+        records.filter(|record| uses(record, Protocol::Consul))
     }
 
     fn indexed<'a>(

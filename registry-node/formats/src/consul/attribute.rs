@@ -5,7 +5,7 @@ pub const NODE_ADDRESS: &str = "node_address";
 /// The service's own address. If it is absent, the service is at the node's address.
 pub const ADDRESS: &str = "address";
 /// `Weights.Passing`. If it is absent, the weight is 1.
-pub const WEIGHT_PASSING: &str = "weight_passing";
+pub const WEIGHT_PASSING: &str = registry_catalog::WEIGHT_ATTRIBUTE;
 /// `Weights.Warning`. If it is absent, the weight is 1.
 pub const WEIGHT_WARNING: &str = "weight_warning";
 /// `true` if `EnableTagOverride` was set.

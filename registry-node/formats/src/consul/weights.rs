@@ -3,23 +3,13 @@
 //! Consul's default weight is 1 and the catalog's is 100. Some clients send Consul's default, and others omit it, so both
 //! mean the catalog's default. Beside an instance with another weight they mean 1, which keeps Consul's ratios.
 
-use std::sync::Arc;
+use registry_catalog::{Health, Spec, WEIGHT_DEFAULT, WEIGHT_MAX};
 
-use registry_catalog::{Health, Record, Spec, WEIGHT_DEFAULT, WEIGHT_MAX};
-
-use super::{Instance, Weights};
+use super::Weights;
 
 /// Returns the weight to register for `Weights`.
 pub(super) fn initial(passing: u16, warning: u16) -> u32 {
     if (passing, warning) == (1, 1) { WEIGHT_DEFAULT } else { u32::from(passing).min(WEIGHT_MAX) }
-}
-
-/// Returns the instances of one service that have the catalog's default weight, but must have the weight 1.
-pub fn too_heavy(service: &[Arc<Record>]) -> impl Iterator<Item = Instance<'_>> {
-    let instances = || service.iter().map(|record| Instance::of(record)).filter(|one| one.is_consul());
-    let is_default = |one: &Instance<'_>| one.weights().passing == 1 && one.spec().weight == WEIGHT_DEFAULT;
-    let is_mixed = !instances().all(|one| is_default(&one));
-    instances().filter(move |one| is_mixed && is_default(one))
 }
 
 /// Returns `spec` with the weight 1 if it has Consul's default weight.

@@ -145,6 +145,22 @@ impl Model {
         for id in CHECK_IDS {
             same(catalog.find_check(id).collect(), &|spec| spec.checks().iter().any(|check| check.id == id));
         }
+        for node in NODES {
+            let on_node = |spec: &Spec| {
+                spec.foreign
+                    .clone()
+                    .filter(|foreign| foreign.protocol == Protocol::Consul && foreign.node == node)
+            };
+            for id in CHECK_IDS {
+                let found = catalog.find_check_on_node(node, id).collect();
+                same(found, &|spec| on_node(spec).is_some() && spec.check(id).is_some());
+            }
+            for id in IDS {
+                let has_id = |spec: &&Spec| on_node(spec).is_some_and(|foreign| foreign.client_id == id);
+                let found = catalog.find_on_node(node, id).map(|record| &*record.spec);
+                assert_eq!(found, self.specs.values().find(has_id));
+            }
+        }
         for ServiceSummary { name, up, .. } in catalog.services() {
             let serves = |spec: &&Spec| {
                 let healthy = spec.checks().iter().all(|check| check.health != Health::Critical);

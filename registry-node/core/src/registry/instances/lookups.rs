@@ -171,12 +171,30 @@ impl Registry {
         self.find(consistency, |catalog| catalog.find_check(check_id).cloned().collect()).await
     }
 
+    /// Returns the instance that has this client id on a Consul node, if the caller may read it.
+    pub async fn find_on_node(&self, node: &str, client_id: &str) -> Result<Option<Arc<Record>>, Error> {
+        let find = |catalog: &Catalog| Vec::from_iter(catalog.find_on_node(node, client_id).cloned());
+        Ok(self.find(Consistency::Linearizable, find).await?.value.pop())
+    }
+
+    /// Returns the first readable instance on a Consul node that has a check with this id, in this node's copy.
+    pub async fn find_check_on_node(&self, node: &str, check_id: &str) -> Result<Option<Arc<Record>>, Error> {
+        let find = |catalog: &Catalog| catalog.find_check_on_node(node, check_id).cloned().collect();
+        Ok(self.find(Consistency::Stale, find).await?.value.into_iter().next())
+    }
+
+    /// Returns the readable instances of [`Catalog::unweighted_beside_weighted`].
+    pub async fn unweighted_beside_weighted(&self, service: &ServiceName) -> Result<Vec<Arc<Record>>, Error> {
+        let find = |catalog: &Catalog| catalog.unweighted_beside_weighted(service);
+        Ok(self.find(Consistency::Linearizable, find).await?.value)
+    }
+
     /// Returns the check `check_id` of any instance on a Consul node. It is for checks that belong to the node, so the
     /// caller need not be allowed to read that instance.
     pub async fn node_check(&self, node: &str, check_id: &str) -> Result<Option<Check>, Error> {
         let core = self.begin_read("list", None, Consistency::Linearizable, 0).await?;
         let find = |catalog: &Catalog| {
-            catalog.list_node(Protocol::Consul, node).find_map(|record| record.spec.check(check_id).cloned())
+            catalog.find_check_on_node(node, check_id).find_map(|record| record.spec.check(check_id).cloned())
         };
         Ok(core.read(find).value)
     }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{column, record};
 use crate::consul::{
-    Error, Instance, Query, Streak, Thresholds,
+    Error, Query, Streak, Thresholds,
     listing::{Endpoint, Listing},
     node, registration, weights,
 };
@@ -127,21 +127,12 @@ fn the_maintenance_of_a_node_is_one_check_of_that_node() {
 #[test]
 fn weights_keep_consuls_ratios() {
     let weighted = |passing: u32, warning: u32| json!({ "Passing": passing, "Warning": warning });
-    let aligned = |given: &[Value]| {
-        let one = |(id, weights): (usize, _)| {
-            agent(json!({ "Name": "web", "ID": id.to_string(), "Weights": weights }))
-        };
-        let records: Vec<_> = given.iter().enumerate().map(one).map(record).collect();
-        let heavy: Vec<_> = weights::too_heavy(&records).map(Instance::id).collect();
-        let weight = |record: &Arc<Record>| match heavy.contains(&Instance::of(record).id()) {
-            true => weights::lowered(&record.spec).weight,
-            false => record.spec.weight,
-        };
-        records.iter().map(weight).collect::<Vec<_>>()
-    };
-    assert_eq!(aligned(&[Value::Null, weighted(1, 1)]), [100, 100]);
-    assert_eq!(aligned(&[Value::Null, weighted(1, 1), weighted(9, 1)]), [1, 1, 9]);
-    assert_eq!(aligned(&[weighted(1, 1), weighted(100, 1)]), [1, 100]);
+    for (given, expected) in
+        [(Value::Null, (100, 1)), (weighted(1, 1), (100, 1)), (weighted(100, 1), (100, 100))]
+    {
+        let spec = agent(json!({ "Name": "web", "Weights": given }));
+        assert_eq!((spec.weight, weights::lowered(&spec).weight), expected, "{given}");
+    }
 
     for (given, expected) in [(Value::Null, 100), (weighted(10, 2), 2), (weighted(10, 0), 1)] {
         let spec =

@@ -83,6 +83,10 @@ pub async fn services(call: &Call, id: &str) -> Result<Matches, Failure> {
 /// repeats them with an id of its own has only moved, as a container or a CI job does.
 pub async fn same_instance_elsewhere(call: &Call, spec: &Spec) -> Result<Vec<Arc<Record>>, Failure> {
     let id = spec.foreign.as_ref().map_or("", |foreign| &foreign.client_id);
+    // Every replica has the default id, so the search would cost as much as the service has instances.
+    if is_default_id(id, spec.service.as_str(), spec.port) {
+        return Ok(Vec::new());
+    }
     let Matches { mut records, node } = services(call, id).await?;
     records.retain(|record| {
         let other = Instance::of(record);
@@ -100,8 +104,8 @@ pub async fn service(call: &Call, id: &str) -> Result<Record, Failure> {
 }
 
 /// Returns the instances with the check `id`.
-pub async fn checks(call: &Call, id: &str, consistency: Consistency) -> Result<Matches, Failure> {
-    let mut records = call.registry.find_check(id, consistency).await?.value;
+pub async fn checks(call: &Call, id: &str) -> Result<Matches, Failure> {
+    let mut records = call.registry.find_check(id, Consistency::Linearizable).await?.value;
     records.retain(|record| Instance::of(record).is_consul());
     Ok(Matches { records, node: agent(call)?.to_string() })
 }
@@ -141,8 +145,10 @@ pub fn unknown_check(id: &str) -> Failure {
 /// default id: `NAME` in Consul and `NAME-PORT` in Spring. A replica that deregisters before it registers, or twice,
 /// must not remove another one.
 fn is_shared(instance: Instance<'_>) -> bool {
-    let suffix = instance.id().strip_prefix(instance.spec().service.as_str());
-    let is_default =
-        suffix.is_some_and(|suffix| suffix.is_empty() || suffix == format!("-{}", instance.port()));
-    !is_default && !instance.is_external()
+    !is_default_id(instance.id(), instance.spec().service.as_str(), instance.port())
+        && !instance.is_external()
+}
+
+fn is_default_id(id: &str, service: &str, port: u16) -> bool {
+    id.strip_prefix(service).is_some_and(|suffix| suffix.is_empty() || suffix == format!("-{port}"))
 }

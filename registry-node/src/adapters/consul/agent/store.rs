@@ -4,8 +4,8 @@
 //! the record, and writes it back on the condition that it is still at the same revision.
 
 use axum::http::StatusCode;
-use registry_catalog::{Protocol, ServiceName, Spec, SpecLimits, Status};
-use registry_core::registry::{Caller, Consistency, Error};
+use registry_catalog::{ServiceName, Spec, SpecLimits};
+use registry_core::registry::{Caller, Error};
 use registry_formats::consul::{Instance, quote, registration, weights};
 
 use crate::adapters::consul::{call::Call, reply::Failure};
@@ -30,9 +30,7 @@ pub async fn update(
 ) -> Result<(), Failure> {
     let mut conflict = None;
     for _ in 0..ATTEMPTS_MAX {
-        let records =
-            call.registry.find_foreign(Protocol::Consul, id, Consistency::Linearizable).await?.value;
-        let stored = records.into_iter().find(|record| Instance::of(record).node() == node);
+        let stored = call.registry.find_on_node(node, id).await?;
         let Some(spec) = change(stored.as_ref().map(|record| &*record.spec))? else { return Ok(()) };
         // A repeated registration must not undo `align_weights`.
         let is_lowered =
@@ -57,11 +55,8 @@ pub async fn update(
 /// Gives the instances of `service` with Consul's default weight the weight 1, if others have another weight. Each
 /// registration calls this after its write, so of two concurrent ones at least one sees the other.
 pub async fn align_weights(call: &Call, service: &ServiceName) -> Result<(), Failure> {
-    let mut records = call.registry.lookup_registered(Some(service.as_str())).await?.records;
-    // Writing an instance again would end the barrier of its drain.
-    records.retain(|record| record.service() == service && record.spec.status != Status::Draining);
-    let heavy: Vec<_> = weights::too_heavy(&records).collect();
-    for instance in heavy {
+    for record in call.registry.unweighted_beside_weighted(service).await? {
+        let instance = Instance::of(&record);
         let lower =
             |stored: Option<&Spec>| Ok(stored.filter(|it| it.service == *service).map(weights::lowered));
         update(call, instance.node(), instance.id(), lower).await?;

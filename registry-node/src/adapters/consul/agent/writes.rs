@@ -5,7 +5,7 @@ use axum::{
     extract::{Path, State},
 };
 use registry_catalog::{Health, Spec, Status, clip_output};
-use registry_core::registry::{Consistency, Error};
+use registry_core::registry::Error;
 use registry_formats::consul::{Instance, MAINTENANCE_CHECK_PREFIX, NODE_MAINTENANCE_CHECK, registration};
 
 use super::{find, host, store};
@@ -87,7 +87,7 @@ pub async fn deregister_check(
     if id == NODE_MAINTENANCE_CHECK {
         return host::set_maintenance(&consul, &call, None).await;
     }
-    let matches = find::checks(&call, &id, Consistency::Linearizable).await?;
+    let matches = find::checks(&call, &id).await?;
     match (matches.for_owner(), id.strip_prefix(MAINTENANCE_CHECK_PREFIX)) {
         (Some(record), _) => {
             store::remove_check(&call, Instance::of(record), &id, &consul.limits.spec()).await
@@ -129,16 +129,13 @@ pub async fn update_check(
 /// Reports the status of a TTL check. This node's copy nearly always has the caller's check, which saves a round trip to
 /// the leader. If the copy lags, that must not lead to an error or to another node's check.
 async fn beat(call: &Call, id: &str, health: Health, output: &str) -> Result<(), Failure> {
-    let matches = match find::checks(call, id, Consistency::Stale).await {
-        Ok(matches) if matches.own().is_some() => matches,
-        _ => find::checks(call, id, Consistency::Linearizable).await?,
+    let instance = match call.registry.find_check_on_node(&find::agent(call)?.to_string(), id).await {
+        Ok(Some(own)) => own.spec.id.clone(),
+        _ => {
+            find::checks(call, id).await?.for_owner().ok_or_else(|| find::unknown_check(id))?.spec.id.clone()
+        }
     };
-    let record = matches.for_owner().ok_or_else(|| find::unknown_check(id))?;
-    match call
-        .registry
-        .report_check(record.spec.id.clone(), id, health, output, store::caller(call, ""))
-        .await
-    {
+    match call.registry.report_check(instance, id, health, output, store::caller(call, "")).await {
         Err(Error::NotFound { .. }) => Err(find::unknown_check(id)),
         result => Ok(result.map(drop)?),
     }

@@ -102,6 +102,8 @@ async fn weights_are_aligned(adapters: &Adapters, host: &Host) {
     register("a", 0).await;
     register("b", 1).await;
     assert_eq!(weights().await, json!([100, 100]));
+    register("c", 100).await;
+    assert_eq!(weights().await, json!([1, 1, 100]));
     register("c", 3).await;
     register("d", 0).await;
     assert_eq!(weights().await, json!([1, 1, 3, 1]));
