@@ -28,4 +28,4 @@ pub use flux_config::yaml::{Location, Problem as Error};
 
 pub use rules::Host;
 pub use spec::{Selector, Spec};
-pub use stored::{GivenRoute, JSON_BYTES_MAX, RoutesFile, Shorthand, StoredRoute};
+pub use stored::{GivenRoute, JSON_BYTES_MAX, RoutesFile, Shorthand, StoredRoute, regex_memory};

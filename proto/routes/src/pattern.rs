@@ -12,7 +12,7 @@ use regex::bytes::{Regex, RegexBuilder};
 const BYTES_MAX: usize = 10 << 20;
 
 /// Maximum size of the Unicode form. It is lower because a request triggers the compilation.
-const UNICODE_BYTES_MAX: usize = 1 << 20;
+pub(crate) const UNICODE_BYTES_MAX: usize = 1 << 20;
 
 /// A regex that must match the whole input. Cheap to clone.
 #[derive(Clone, Debug)]

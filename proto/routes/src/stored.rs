@@ -15,6 +15,7 @@ use crate::spec::{ALL_SERVICES, Action, Selector, Spec};
 mod edit;
 mod file;
 mod identity;
+pub mod regex_memory;
 mod shorthand;
 mod tree;
 

@@ -53,7 +53,7 @@ pub use self::{
         Acquisition, KeyPage, KeyPageRequest, KeyRead, ListedLock, LockList, LockRequest, LockState,
         Transacted,
     },
-    routes::{RoutesChanged, RoutesQuery, RoutesRequest, SavedRoute},
+    routes::{RoutesChanged, RoutesQuery, RoutesRequest, SavedRoute, check_regex_memory},
     tables::{RestoredRows, RowsPage, RowsRequest},
     tokens::{NewToken, RestoredTokens},
 };

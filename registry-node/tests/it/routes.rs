@@ -1,5 +1,6 @@
 //! Stored routes through `registryctl` and the SDK. The tests play the balancers.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use flux::tables::{Problem, ProblemKind, Table};
@@ -127,6 +128,37 @@ async fn large_change_is_checked_whole_and_listed_in_pages() {
     assert_eq!(before.len(), 601);
     assert!(client.set_routes("web", many("b.com")).await.expect_err("a host is taken").had_no_effect());
     assert_eq!(listed(node).await, before);
+}
+
+/// Each route is estimated at 1.5 MiB.
+#[tokio::test]
+async fn regexes_are_limited_for_a_service_and_for_the_cluster() {
+    let cluster = Cluster::start(1, &[]).await;
+    let client = Client::connect([&cluster.nodes[0].rest]).expect("a client");
+    let routes = |service: &str, numbers: Range<u32>| {
+        let route = |number| {
+            let paths =
+                Vec::from_iter((0..8).map(|at| json!({ "regex": format!("/{number}/{at}/[^/]{{1000}}") })));
+            json!({ "match": { "host": format!("{service}.test"), "path": paths } }).to_string()
+        };
+        Vec::from_iter(numbers.map(route))
+    };
+    let set = async |service: &str, numbers| {
+        client.set_routes(service, RoutesChange::replace(routes(service, numbers))).await
+    };
+    let assert_refused = |error: flux::Error, limit: &str| {
+        assert!(error.had_no_effect() && error.to_string().contains(limit), "{error}");
+    };
+    assert_refused(set("a", 0..1000).await.expect_err("too many"), "one service is 32 MiB");
+    for service in ["a", "b", "c", "d"] {
+        set(service, 0..20).await.expect("within both limits");
+    }
+    let added = client.set_routes("a", RoutesChange::add_missing(routes("a", 20..22))).await;
+    assert_refused(added.expect_err("too many together"), "one service is 32 MiB");
+    assert_refused(set("e", 0..5).await.expect_err("too many"), "all stored routes is 128 MiB");
+    client.set_routes("e", RoutesChange::replace(["e.test"])).await.expect("a route without a regex");
+    set("a", 15..25).await.expect("fewer than before");
+    set("e", 0..5).await.expect("there is room again");
 }
 
 #[tokio::test]

@@ -5,6 +5,7 @@
 
 mod plan;
 mod protection;
+mod regex_budget;
 mod restore;
 
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use registry_catalog::{
 use tokio::time::Instant;
 
 use self::plan::{Objection, Plan};
-pub use self::restore::SavedRoute;
+pub use self::{regex_budget::check_regex_memory, restore::SavedRoute};
 use super::{Answer, Caller, Core, Error, Registry, tables::write_refused};
 use crate::{
     access::{CHANGE_STATUS, Need},

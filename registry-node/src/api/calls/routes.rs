@@ -13,7 +13,7 @@ use registry_catalog::{
     tables::{KEY_SEPARATOR, Table},
 };
 use registry_core::registry::{
-    Answer, Caller, Error, Registry, RestoredRows, RoutesQuery, RoutesRequest, SavedRoute,
+    Answer, Caller, Error, Registry, RestoredRows, RoutesQuery, RoutesRequest, SavedRoute, check_regex_memory,
 };
 
 use super::client::Client;
@@ -53,6 +53,8 @@ pub async fn set_routes(
     }
     let (caller, owner) = (client.caller(by, why)?, service.clone());
     let validate = move || {
+        // Compiling the regexes of one request could take minutes.
+        check_regex_memory(routes.iter().map(String::as_bytes))?;
         let validate = |(at, text): (usize, &String)| {
             parse(&owner, text).map_err(|error| invalid(&format!("routes[{at}]"), error.to_string()))
         };

@@ -9,7 +9,7 @@ use registry_catalog::{
     tables::{RowWrite, Table, WRITE_BYTES_MAX},
 };
 
-use super::{RoutesChanged, RoutesRequest, protection};
+use super::{RoutesChanged, RoutesRequest, protection, regex_budget};
 use crate::registry::{Error, refused, tables::write_refused};
 
 /// The encoded size of the id of a route to remove.
@@ -79,6 +79,7 @@ impl Plan {
                 remove.push(id.to_owned());
             }
         }
+        regex_budget::check_change(table, service, &put, &remove)?;
         let is_unchanged = put.is_empty() && remove.is_empty();
         if !request.add && !is_unchanged {
             summary.warnings = protection::check_replacement(catalog, request)?;
