@@ -22,7 +22,7 @@ use axum::{
     Router,
     body::{Body, HttpBody},
     extract::{Request, State},
-    http::{Extensions, HeaderMap, StatusCode, header},
+    http::{Extensions, StatusCode, header},
     middleware::{self, Next},
     response::{IntoResponse, Response},
 };
@@ -206,8 +206,8 @@ impl From<Problem> for Rejection {
     }
 }
 
-/// Reads a whole request body. Fails with 413 above `Limits::message_bytes_max`, and with 400 after
-/// `Limits::body_timeout`.
+/// Reads a whole request body. Fails with 413 above `Limits::message_bytes_max`, with 429 if the node reads too many
+/// large ones, and with 400 after `Limits::body_timeout`.
 pub async fn read_body(limits: &Limits, body: Body) -> Result<Bytes, Rejection> {
     read_body_up_to(limits, body, limits.message_bytes_max).await
 }
@@ -215,8 +215,7 @@ pub async fn read_body(limits: &Limits, body: Body) -> Result<Bytes, Rejection> 
 /// Like [`read_body`], with another limit on the size.
 pub async fn read_body_up_to(limits: &Limits, body: Body, bytes_max: usize) -> Result<Bytes, Rejection> {
     let late = |_| Problem::malformed("timed out reading the request body");
-    let headers = HeaderMap::new();
-    let read = api::read(&headers, body, bytes_max);
+    let read = api::read(body, bytes_max);
     Ok(timeout(limits.body_timeout, read).await.map_err(late)??)
 }
 

@@ -50,9 +50,9 @@ pub static CALLS: [Call; 2] = [
 pub fn routes(api: &Api) -> Router<Api> {
     let service =
         HealthServer::new(api.clone()).max_decoding_message_size(CHECK_BYTES_MAX).accept_compressed(Gzip);
-    let limit = api.limits.body_timeout;
+    let limits = api.limits.clone();
     let timed =
-        MapRequest::new(service, move |request: extract::Request| request.map(|body| within(limit, body)));
+        MapRequest::new(service, move |request: extract::Request| request.map(|body| within(&limits, body)));
     CALLS
         .iter()
         .filter_map(|call| call.grpc)

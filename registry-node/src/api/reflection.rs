@@ -52,7 +52,7 @@ async fn admit(State(api): State<Api>, request: Request, next: Next) -> Response
     let admitted = auth::registry(request.extensions())
         .and_then(|registry| registry.authorize_reflection().map_err(|error| api.status(error)));
     match admitted {
-        Ok(()) => next.run(request.map(|body| within(api.limits.body_timeout, body))).await,
+        Ok(()) => next.run(request.map(|body| within(&api.limits, body))).await,
         Err(status) => status.into_http::<()>().map(|()| Body::empty()),
     }
 }

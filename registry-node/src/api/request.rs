@@ -13,15 +13,21 @@ use axum::{
     BoxError,
     body::{Body, HttpBody},
     extract::{FromRequest, FromRequestParts, RawPathParams, Request},
-    http::{HeaderMap, header, request::Parts},
+    http::request::Parts,
 };
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use http_body_util::BodyExt;
 use hyper::body::{Frame, SizeHint};
+use registry_core::config::Limits;
 use tokio::time::{Sleep, sleep, timeout};
 
 use super::Api;
-use crate::http::{input, reply::Problem, warnings};
+use crate::http::{
+    body_budget::{GrpcBody, Share},
+    input,
+    reply::Problem,
+    warnings,
+};
 
 /// The single path parameter, percent-decoded. It is empty if the route has none.
 pub struct Segment(pub String);
@@ -119,14 +125,16 @@ pub async fn with_body(request: Request, api: &Api) -> Result<(Parts, Bytes), Pr
         return Ok((parts, Bytes::new()));
     }
     let late = |_| Problem::malformed("timed out reading the request body");
-    let read = read(&parts.headers, body, api.limits.message_bytes_max);
+    let read = read(body, api.limits.message_bytes_max);
     let body = timeout(api.limits.body_timeout, read).await.map_err(late)??;
     Ok((parts, body))
 }
 
-/// Wraps a body so that it fails if it is incomplete `limit` after the first wait for it. tonic has no such timeout.
-pub fn within(limit: Duration, body: Body) -> Body {
-    Body::new(Timed { body, limit, deadline: None })
+/// Wraps the body of a gRPC request so that it fails if it does not fit in the node's budget, or is incomplete the body
+/// timeout after the first wait for it. tonic has neither limit.
+pub fn within(limits: &Limits, body: Body) -> Body {
+    let timed = Timed { body, limit: limits.body_timeout, deadline: None };
+    Body::new(GrpcBody::new(timed, limits.message_bytes_max))
 }
 
 struct Timed {
@@ -163,29 +171,37 @@ impl HttpBody for Timed {
     }
 }
 
-/// Reads a body of at most `bytes_max` bytes.
-pub async fn read(headers: &HeaderMap, mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
-    let content_length = headers.get(header::CONTENT_LENGTH);
-    let content_length =
-        content_length.and_then(|value| value.to_str().ok()?.parse::<usize>().ok()).unwrap_or(0);
-    if content_length > bytes_max {
-        return Err(refuse(body, bytes_max).await);
+/// Reads a body of at most `bytes_max` bytes, within the node's budget.
+pub async fn read(mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
+    let result = read_unless_refused(&mut body, bytes_max).await;
+    if result.is_err() {
+        flux_body::discard(body).await;
     }
-    let mut bytes = BytesMut::with_capacity(content_length);
+    result
+}
+
+async fn read_unless_refused(body: &mut Body, bytes_max: usize) -> Result<Bytes, Problem> {
+    let (mut bytes, mut share) = (Vec::new(), Share::default());
+    let mut make_room = |bytes: &mut Vec<u8>, more: usize| {
+        let needed = bytes.len().saturating_add(more);
+        if needed > bytes_max {
+            return Err(Problem::too_large(bytes_max));
+        }
+        if needed > bytes.capacity() {
+            let capacity = needed.max(bytes.capacity() * 2).min(bytes_max);
+            share.cover(capacity).map_err(|refusal| Problem::of(&refusal, None))?;
+            bytes.reserve_exact(capacity - bytes.len());
+        }
+        Ok(())
+    };
+    make_room(&mut bytes, body.size_hint().lower().try_into().unwrap_or(usize::MAX))?;
     while let Some(frame) = body.frame().await {
         let frame =
             frame.map_err(|error| Problem::malformed(format!("failed to read the request body: {error}")))?;
-        if let Ok(data) = frame.into_data() {
-            if bytes.len() + data.len() > bytes_max {
-                return Err(refuse(body, bytes_max).await);
-            }
-            bytes.extend_from_slice(&data);
+        if let Some(data) = frame.data_ref() {
+            make_room(&mut bytes, data.len())?;
+            bytes.extend_from_slice(data);
         }
     }
-    Ok(bytes.freeze())
-}
-
-async fn refuse(body: Body, bytes_max: usize) -> Problem {
-    flux_body::discard(body).await;
-    Problem::too_large(bytes_max)
+    Ok(bytes.into())
 }

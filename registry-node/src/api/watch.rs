@@ -48,7 +48,7 @@ use tonic::{
 };
 
 use super::{Api, auth, convert};
-use crate::http::{connection::Connection, slow_consumer};
+use crate::http::{body_budget::GrpcBody, connection::Connection, slow_consumer};
 
 /// Timeout for the first message, which opens the watch.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -120,6 +120,7 @@ fn not_first(api: &Api) -> Status {
 async fn open_watch(api: Api, request: Request) -> Result<WatchBody, Status> {
     let audience = super::audience::of(request.headers());
     let history = history_of(request.headers()).map(str::to_owned);
+    let request = request.map(|body| Body::new(GrpcBody::new(body, api.limits.message_bytes_max)));
     let (Opened { registry, peer, stop, inbound }, first) = open::<pb::WatchRequest>(&api, request).await?;
     let Some(pb::watch_request::Kind::Open(open)) = first.kind else { return Err(not_first(&api)) };
     let service = convert::service_filter(open.service).map_err(|error| api.status(error))?;

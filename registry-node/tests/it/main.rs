@@ -92,6 +92,8 @@ mod systemd;
 #[cfg(feature = "system-tests")]
 mod tables;
 #[cfg(feature = "system-tests")]
+mod uploads;
+#[cfg(feature = "system-tests")]
 mod watches;
 
 use testkit::pki;

@@ -355,6 +355,16 @@ impl Node {
         pages * 4096
     }
 
+    /// Lets the node's address space grow by at most `bytes`.
+    pub fn cap_memory_growth(&self, bytes: usize) {
+        let pid = self.process.as_ref().expect("the node should be running").id();
+        let statm =
+            std::fs::read_to_string(format!("/proc/{pid}/statm")).expect("the node should be running");
+        let pages: usize = statm.split(' ').next().expect("the first field").parse().expect("a number");
+        let arguments = [format!("--pid={pid}"), format!("--as={}", pages * 4096 + bytes)];
+        assert!(Command::new("prlimit").args(arguments).status().expect("prlimit is installed").success());
+    }
+
     /// Returns the peer URL, `http://HOST:PORT`.
     pub fn peer(&self) -> String {
         let flag = self.args.iter().position(|arg| arg == "--peer").expect("every node has a --peer flag");

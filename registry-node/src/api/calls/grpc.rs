@@ -72,9 +72,9 @@ pub fn server<C: Codec>(api: &Api, codec: C) -> Grpc<C> {
         .accept_compressed(CompressionEncoding::Gzip)
 }
 
-/// Applies the body timeout to a request that is not a stream.
+/// Applies the body timeout and the budget to a request that is not a stream.
 pub fn timed(api: &Api, request: Request) -> Request {
-    request.map(|body| within(api.limits.body_timeout, body))
+    request.map(|body| within(&api.limits, body))
 }
 
 /// Reads a request. gRPC specifies the status `INTERNAL` for one that cannot be parsed.

@@ -34,6 +34,7 @@ use crate::{
         suspicious,
     },
     http::{
+        body_budget::GrpcBody,
         input::{self, Both},
         reply::Problem,
         warnings,
@@ -141,6 +142,7 @@ pub async fn set_status(
 
 pub async fn pipeline_over_grpc(State(api): State<Api>, request: Request) -> Response {
     let mut server = grpc::server(&api, ProstCodec::default());
+    let request = request.map(|body| GrpcBody::new(body, api.limits.message_bytes_max));
     let open = move |mut request: tonic::Request<_>| {
         let client = Client::over_grpc(api.clone(), request.extensions_mut())?;
         let answers = pipeline::answers(
