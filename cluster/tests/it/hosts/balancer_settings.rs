@@ -131,7 +131,7 @@ fn invalid_settings_name_their_key_and_change_nothing() {
             (json!({"keys": {"name": "other"}}), json!(["name"]), "cannot be set"),
             (
                 json!({"keys": {"upstreamTls": {"caFile": "tls/ca.pem"}}, "files": {"tls/ca.pem": {"file": NONSENSE}}}),
-                json!([]),
+                json!(["upstreamTls"]),
                 "tls/ca.pem",
             ),
         ] {

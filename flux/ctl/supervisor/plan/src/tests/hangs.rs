@@ -86,7 +86,7 @@ fn replacement_in_one_slot_does_not_delay_the_next_slot() {
         settings.hang_policy = Some(HangPolicy { after: HANG, is_explicit: false });
     });
     host.plan.settings.profile.copies = 3;
-    assert_eq!(host.act() + &host.ready(2) + &host.ready(3), "start 2 v1, start 3 v1");
+    assert_eq!(host.act() + &host.ready(2) + &host.ready(3), "first 2 v1, first 3 v1");
     for copy in 1..=3 {
         host.check(copy, true);
     }
