@@ -154,7 +154,7 @@ def operations(count: int, **fields: Any) -> list[dict[str, Any]]:
     return [{"KV": {"Verb": "set", "Key": "t"} | fields}] * count
 
 
-# Each case has Consul's status, and then the registry's. docs/reference/consul-keys.md lists those that differ.
+# Each case has Consul's status, and then the registry's. docs/internals/adapters.md lists those that differ.
 EDGES = [
     ("GET", "kv/", None, 400, 400),
     ("GET", "kv?keys", None, 301, 301),
