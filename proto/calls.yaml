@@ -450,7 +450,7 @@ Jobs.ClaimRun:
     PUT /v1/services/{service}/job/claims/{claim}:
       id: claimRun
       summary: Take, keep or end a run of a job
-      required: [step, host, schedule, ttl_ms]
+      required: [step, host, schedule, ttlMs]
       errors: [409]
 
 Availability.ListServiceStates:

@@ -119,6 +119,9 @@ fn add_request(operation: &mut Value, method: &str, path: &str, route: &Route, f
         operation["parameters"] = parameters.into();
     }
     if body.get("properties").is_some() {
+        for name in &route.required {
+            assert!(body["properties"].get(name).is_some(), "{path} requires {name}, which its body lacks");
+        }
         if !route.required.is_empty() {
             body["required"] = json!(route.required);
         }
