@@ -171,10 +171,11 @@ class Cluster:
         def move() -> None:
             assert command in self.b.run("registryctl hosts address 10.0.0.2 2>&1")
             self.d.run(command)
-            address(self.b, "delete", 12)
 
         under_load(self.b, url(2, "wiki.example.com"), move)
-        self.await_health(2, 14)
+        # The visitor runs on this host and connects from the old address, so its open request would never end.
+        address(self.b, "delete", 12)
+        under_load(self.b, url(2, "wiki.example.com"), lambda: self.await_health(2, 14))
 
     def grow_again(self) -> None:
         def grow() -> None:
