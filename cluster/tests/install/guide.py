@@ -264,7 +264,7 @@ def one_host(site, packages):
         assert ".text" in sections and ".debug_line" not in sections, f"{program} is not stripped"
 
     assert {"procps", "systemd (>= 252)"} <= set(host.run("dpkg-query -W -f '${Depends}' flux").split(", "))
-    assert host.run("dpkg-query -W -f '${Recommends}' flux") == "ca-certificates, libnss-systemd, keepalived, nftables"
+    assert host.run("dpkg-query -W -f '${Recommends}' flux") == "ca-certificates, keepalived, libnss-systemd, logrotate, nftables"
     host.run("apt-get purge -y flux; test -s /etc/flux/ca/root.token; test -d /var/lib/flux-registry/data")
     assert host.output("systemctl list-units --plain --no-legend --state=active 'flux-*'") == ""
 
