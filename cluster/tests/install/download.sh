@@ -7,7 +7,7 @@ set -euo pipefail
 base=$1 package=${2:?usage: $0 BASE_SYSTEM PACKAGE}
 directory=$base-$package
 # apt locks the base system's database for any package, and fails instead of waiting.
-exec 9>"$base-downloads.lock"
+exec 9>"$base.lock"
 flock 9
 if [[ ! -d $directory ]]; then
     new=$directory.new
