@@ -27,6 +27,7 @@ mod table;
 mod tests;
 mod version;
 pub mod wait;
+pub mod wording;
 
 pub use self::cause::{Cause, route_refusal};
 pub use self::deploys::{DEPLOYS_JSON, recorded_version};

@@ -25,12 +25,8 @@ impl LostBalancers {
             lost.extend(is_lost.then_some(name));
             are_all &= is_lost;
         }
-        let names = match lost.len() {
-            0 => return None,
-            1..=NAMED_MAX => lost.join(", "),
-            count => format!("{} and {} more", lost[..NAMED_MAX].join(", "), count - NAMED_MAX),
-        };
-        Some(LostBalancers { names, are_all })
+        (!lost.is_empty())
+            .then(|| LostBalancers { names: crate::wording::first_of(NAMED_MAX, lost), are_all })
     }
 
     /// Returns why the copies must not be replaced now: no balancer could check the new ones, or send requests to them.

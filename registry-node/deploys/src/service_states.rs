@@ -16,7 +16,7 @@ use std::{
 };
 
 use flux_input::command;
-use flux_records::{Pause, drain::TURN_SERVICE};
+use flux_records::{Pause, drain::TURN_SERVICE, wording::some_of};
 use registry_catalog::{Catalog, ServiceName, deploys::Versions, tables::Table};
 use serde::{Deserialize, Serialize};
 
@@ -33,8 +33,6 @@ use crate::{
 const PROBLEMS_MAX: usize = 100;
 /// The maximum number of hosts, and of instances, that a problem lists.
 const LISTED_MAX: usize = 50;
-/// The number of names that a message has.
-const NAMED_MAX: usize = 5;
 
 /// Whether a service or a route is well. A later variant takes precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -245,7 +243,7 @@ impl ServiceState {
         let Some((name, state)) = unwell.max_by_key(|(_, state)| *state) else {
             let failed = self.problems.iter_mut().filter(|problem| problem.cause == Cause::FailedRequests);
             for problem in failed.filter(|_| !used.is_empty()) {
-                let names = name_some(used.iter().map(|(name, _)| name.as_str()));
+                let names = some_of(used.iter().map(|(name, _)| name.as_str()));
                 problem.remedy += &format!("; it uses {names}, whose fault a health check may miss");
             }
             return;
@@ -328,16 +326,4 @@ impl State {
             State::Failing => "failing",
         }
     }
-}
-
-/// Returns the first few of `names`.
-fn name_some<'a>(names: impl IntoIterator<Item = &'a str>) -> String {
-    let mut names = names.into_iter();
-    let first = Vec::from_iter(names.by_ref().take(NAMED_MAX)).join(", ");
-    if names.next().is_some() { format!("{first}, ...") } else { first }
-}
-
-/// Returns `1 instance` or `2 instances`.
-fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

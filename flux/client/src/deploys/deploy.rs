@@ -240,6 +240,9 @@ pub struct DeployHost {
     pub follows: bool,
     /// One of `waiting`, `starting`, `ready`, `failed`, `vanished`, `stopping` and `done`.
     pub state: String,
+    /// Whether it runs only the winning version.
+    #[serde(skip)]
+    pub is_done: bool,
     /// The reason for the state, or empty.
     pub detail: String,
 }
@@ -279,6 +282,7 @@ impl From<wire::Deploy> for Deploy {
         };
         let host = |host: wire::DeployHost| DeployHost {
             state: host.state().as_str_name().to_ascii_lowercase(),
+            is_done: host.state() == wire::deploy_host::State::Done,
             name: host.name,
             follows: host.follows,
             detail: host.detail,

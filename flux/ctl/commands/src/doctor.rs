@@ -22,6 +22,7 @@ use std::time::{Duration, SystemTime};
 use clap::Args;
 use flux_client::internal;
 use flux_client::{Client, Code, Error, Member};
+use flux_records::wording;
 use flux_session::output::console::printable;
 use flux_session::output::{line, unix_ms};
 use flux_session::registry::host_list;
@@ -105,7 +106,7 @@ pub fn run<'a>(
         } else {
             let report: String = findings.iter().map(describe).collect();
             let (problems, warnings) =
-                (checks::count(problems, "problem"), checks::count(warnings, "warning"));
+                (wording::count(problems, "problem"), wording::count(warnings, "warning"));
             session.print(&format!("{report}\n{problems}, {warnings}\n"))?;
         }
         if problems > 0 || (what.strict && warnings > 0) { Err(CliError::Exit(1)) } else { Ok(()) }

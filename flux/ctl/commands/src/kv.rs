@@ -10,6 +10,7 @@ mod write;
 
 use clap::Subcommand;
 use clap::builder::NonEmptyStringValueParser;
+use flux_records::wording::first_of;
 use flux_session::flags::instance::Reason;
 use flux_session::registry::keys::failed;
 use flux_session::{CliError, Session};
@@ -94,16 +95,7 @@ fn warn_of_paths<'a>(session: &Session<'_>, keys: impl Iterator<Item = &'a str>)
 
 /// Names the first keys, and counts the others.
 pub(crate) fn name_keys(keys: &[impl AsRef<str>]) -> String {
-    let named = Vec::from_iter(keys.iter().take(NAMED_KEYS_MAX).map(|key| format!("{:?}", key.as_ref())));
-    match keys.len() - named.len() {
-        0 => named.join(", "),
-        more => format!("{} and {more} more", named.join(", ")),
-    }
-}
-
-/// Returns `1 key` or `2 keys`.
-fn count_keys(count: usize) -> String {
-    format!("{count} key{}", if count == 1 { "" } else { "s" })
+    first_of(NAMED_KEYS_MAX, keys.iter().map(|key| format!("{:?}", key.as_ref())))
 }
 
 /// Returns whether one of `grants` gives `role`, which is `kv-read` or `kv-write`, for all keys that start with `prefix`.

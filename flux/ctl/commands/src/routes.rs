@@ -8,7 +8,8 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use flux_client::{RouteAtBalancer, RouteInfo};
 use flux_input::command;
-use flux_session::output::{line, some_of, table};
+use flux_records::wording::some_of;
+use flux_session::output::{line, table};
 use flux_session::{CliError, Session};
 use serde_json::{Value, json};
 
@@ -77,7 +78,7 @@ fn states(balancers: &[RouteAtBalancer]) -> String {
     }
     let described = groups.into_iter().map(|((state, reason), names)| {
         let colon = if reason.is_empty() { "" } else { ": " };
-        format!("{} at {}{colon}{reason}", state.as_str(), some_of(names.into_iter()))
+        format!("{} at {}{colon}{reason}", state.as_str(), some_of(names))
     });
     if balancers.is_empty() { "no balancer".to_owned() } else { described.collect::<Vec<_>>().join("; ") }
 }

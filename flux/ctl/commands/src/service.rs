@@ -10,11 +10,12 @@ use clap::{ArgGroup, Args, Subcommand};
 use flux_client::tables::notices;
 use flux_client::{BarrierReport, Code, Error, RouteInfo, ServiceSettings, Settings, SettingsChange, Status};
 use flux_input::command;
+use flux_records::wording::some_of;
 use flux_records::{Notice, Topic};
 use flux_session::flags::calls::{self, CallFlags};
 use flux_session::flags::instance::Reason;
 use flux_session::flags::values::duration;
-use flux_session::output::{self, line, table};
+use flux_session::output::{line, table};
 use flux_session::registry::exposure;
 use flux_session::{CliError, Session};
 use serde_json::{Value, json};
@@ -431,7 +432,7 @@ fn print(
     }
     if let Some(stored) = stored {
         header.push("ROUTES");
-        row.push(output::some_of(stored.iter().map(|route| &route.name)));
+        row.push(some_of(stored.iter().map(|route| &route.name)));
     }
     if let Some(state) = pause.as_ref().and_then(|pause| pause["state"].as_str()) {
         header.push("STATE");

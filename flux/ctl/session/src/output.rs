@@ -466,16 +466,6 @@ pub fn aligned(row: &[String], widths: &[usize]) -> String {
     format!("{}\n", out.trim_end())
 }
 
-/// The number of balancers or routes that a cell of a table names.
-const NAMED_MAX: usize = 5;
-
-/// Joins the first few names, and counts the others.
-pub fn some_of<'a>(names: impl ExactSizeIterator<Item = &'a String>) -> String {
-    let more = names.len().saturating_sub(NAMED_MAX);
-    let named = names.take(NAMED_MAX).map(String::as_str).collect::<Vec<_>>().join(", ");
-    if more == 0 { named } else { format!("{named} and {more} more") }
-}
-
 /// Returns a warning for each condition that weakens a barrier's result.
 pub fn caveats(report: &BarrierReport) -> impl Iterator<Item = String> {
     let lost = report

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use flux_input::command;
 use flux_records::Notice;
+use flux_records::wording::{count, some_of};
 use registry_catalog::deploys::DeployOutcome;
 
-use super::{Cause, Problem, State, Subject, count, name_some};
+use super::{Cause, Problem, State, Subject};
 use crate::{
     engine::{DeployKind, HISTORY_MAX, ServiceDeploys},
     traffic::{Failures, NO_INSTANCE, Tally},
@@ -81,7 +82,7 @@ fn describe(failures: &Failures<'_>) -> String {
         }
     }
     if !failures.instances.is_empty() {
-        let names = name_some(failures.instances.iter().map(|(id, _)| id.as_str()));
+        let names = some_of(failures.instances.iter().map(|(id, _)| id.as_str()));
         message += &format!("; {}: {names}", count(failures.instances.len(), "failing instance"));
     }
     message

@@ -3,13 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use flux_input::command;
+use flux_records::wording::{count, some_of};
 use flux_records::{ExpiredInstance, Notice, Pause, host_of_url};
 use registry_catalog::{
     Health, Status,
     tables::{KEY_SEPARATOR, Table},
 };
 
-use super::{Cause, Problem, State, Subject, count, name_some};
+use super::{Cause, Problem, State, Subject};
 use crate::barriers::{Balancers, Shortage};
 
 pub(super) fn problems(subject: &Subject<'_>) -> Vec<Problem> {
@@ -35,7 +36,7 @@ pub fn no_balancer(names: &[&str]) -> Problem {
         _ => (
             format!(
                 "no balancer is connected: the registry does not hear from {}",
-                name_some(names.iter().copied())
+                some_of(names.iter().copied())
             ),
             "start the balancers, or repair their link to the nodes; after `init`, see `systemctl status flux-balancer`; \
              if the site needs none, run `registryctl balancers remove NAME`",
@@ -137,7 +138,7 @@ fn warning_checks(subject: &Subject<'_>) -> Option<Problem> {
     let ids = Vec::from_iter(warning.map(|record| record.spec.id.as_str()));
     let remedy = format!("`{}` shows the output of the check", command!("registryctl get {}", ids.first()?));
     let message =
-        format!("a check warns at {}: {}", count(ids.len(), "instance"), name_some(ids.iter().copied()));
+        format!("a check warns at {}: {}", count(ids.len(), "instance"), some_of(ids.iter().copied()));
     Some(
         Problem::new(Cause::FailedCheck, State::Warning, message, remedy)
             .of_instances(ids.into_iter().map(str::to_owned)),
@@ -164,7 +165,7 @@ fn expired(subject: &Subject<'_>) -> Option<Problem> {
     let message = format!(
         "{} expired and still serving: {}",
         count(ids.len(), "instance"),
-        name_some(ids.iter().copied())
+        some_of(ids.iter().copied())
     );
     let hosts = subject.expired().map(|instance| host_of_url(&instance.url).to_owned());
     Some(Problem::new(Cause::Expired, State::Degraded, message, remedy).on_hosts(hosts))
@@ -213,7 +214,6 @@ pub fn rejected_route(state: State, name: &str, balancers: &[&str], reason: &str
         }
         _ => "correct the instance's tags, or that balancer's configuration",
     };
-    let message =
-        format!("the route {name} has failed at {}: {reason}", name_some(balancers.iter().copied()));
+    let message = format!("the route {name} has failed at {}: {reason}", some_of(balancers.iter().copied()));
     Problem::new(Cause::RejectedRoute, state, message, remedy.to_owned())
 }

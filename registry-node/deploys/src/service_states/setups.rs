@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 
 use flux_input::command;
+use flux_records::wording::some_of;
 use flux_records::{Digests, Placement};
 
-use super::{Cause, Problem, State, Subject, name_some};
+use super::{Cause, Problem, State, Subject};
 
 pub(super) fn problems(Subject { service, copies, .. }: &Subject<'_>) -> Vec<Problem> {
     let placements = Vec::from_iter(copies.iter().map(|host| &host.placement));
@@ -13,13 +14,13 @@ pub(super) fn problems(Subject { service, copies, .. }: &Subject<'_>) -> Vec<Pro
     let Some(&(key, _)) = groups(&placements, |digests| Some(digests.key)).last() else { return Vec::new() };
     let difference = |what: &str, digest: fn(Digests) -> u32| {
         let groups = groups(&placements, |digests| (digests.key == key).then(|| digest(digests)));
-        let groups = Vec::from_iter(groups.into_iter().map(|(_, hosts)| name_some(hosts)));
+        let groups = Vec::from_iter(groups.into_iter().map(|(_, hosts)| some_of(hosts)));
         (groups.len() > 1).then(|| format!("it has other {what} on {}", groups.join(" than on ")))
     };
     let ready = placements.iter().filter(|placement| placement.installed && placement.ready > 0);
     let others = ready.filter(|placement| placement.digests.is_none_or(|own| own.key != key));
     let others =
-        Some(name_some(others.map(|placement| placement.host.as_str()))).filter(|names| !names.is_empty());
+        Some(some_of(others.map(|placement| placement.host.as_str()))).filter(|names| !names.is_empty());
     let messages = [
         difference("flags", |digests| digests.flags),
         difference("variables", |digests| digests.variables),

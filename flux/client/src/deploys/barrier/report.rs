@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use flux_records::Cause;
+use flux_records::wording::first_of;
 use proto::registry::v1 as wire;
 use serde::Serialize;
 
@@ -138,13 +139,7 @@ impl fmt::Display for BarrierReport {
                 None => f.write_str("waiting for the registry"),
             },
             (BarrierOutcome::TimedOut, _) => {
-                for (at, participant) in self.unconfirmed.iter().take(NAMED_MAX).enumerate() {
-                    write!(f, "{}{participant}", if at == 0 { "waiting for " } else { ", " })?;
-                }
-                match self.unconfirmed.len().saturating_sub(NAMED_MAX) {
-                    0 => Ok(()),
-                    more => write!(f, " and {more} more"),
-                }
+                write!(f, "waiting for {}", first_of(NAMED_MAX, &self.unconfirmed))
             }
         }
     }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use flux_input::command;
 use flux_records::wait::Succession;
+use flux_records::wording;
 use flux_records::{CHECKING_KEY, Pause, Table};
 
 use super::choice::{Choice, Versions, Weighted};
@@ -213,7 +214,7 @@ impl Pool {
     /// Acknowledges the reviewed changes, and lists the open requests of a paused service and of the instances that are no
     /// longer up.
     pub(super) fn report(&mut self, service: &str, report: &mut Report) {
-        let describe = |count| format!("{count} request{} in flight", if count == 1 { "" } else { "s" });
+        let describe = |open| format!("{} in flight", wording::count(open as usize, "request"));
         let open =
             self.hold.pause.as_ref().map_or(0, |_| self.requests.values().map(|open| open.count).sum());
         let problem = (open > 0).then(|| Problem { kind: ProblemKind::Pending, reason: describe(open) });

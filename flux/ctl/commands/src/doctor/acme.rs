@@ -1,9 +1,10 @@
 //! The findings about the balancers' certificates. Does no I/O.
 
 use flux_input::command;
+use flux_records::wording::count;
 use flux_session::output::time;
 
-use super::checks::{About, Finding, Severity, count};
+use super::checks::{About, Finding, Severity};
 use crate::certs::overview::{Entry, Overview, State};
 
 /// The most names that get a finding of their own.

@@ -11,6 +11,7 @@ use flux_client::{
     Code, Error, Identity, Member, NodeStatus, ParticipantInfo, ParticipantState, Role, TokenInfo,
 };
 use flux_input::command;
+use flux_records::wording::count;
 use flux_session::output::time;
 use serde::Serialize;
 
@@ -598,9 +599,4 @@ fn expires(at_ms: u64, now_ms: u64) -> String {
 fn nodes(ids: &[u64]) -> String {
     let list: Vec<String> = ids.iter().map(u64::to_string).collect();
     format!("node{} {}", if ids.len() == 1 { "" } else { "s" }, list.join(", "))
-}
-
-/// Returns `1 node` or `2 nodes`.
-pub(super) fn count(number: usize, noun: &str) -> String {
-    format!("{number} {noun}{}", if number == 1 { "" } else { "s" })
 }

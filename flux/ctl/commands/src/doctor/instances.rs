@@ -7,14 +7,12 @@ use flux_client::{Client, Instance, Status};
 use flux_input::command;
 use flux_records::drain::HostDrain;
 use flux_records::slot::SLOT_KEY;
+use flux_records::wording::{count, some_of};
 use flux_session::flags::instance::TURN_SERVICE;
 use flux_session::output::time;
 
-use super::checks::{About, Finding, Severity, count};
+use super::checks::{About, Finding, Severity};
 use crate::drains;
-
-/// The number of instances that a finding names.
-const NAMED_MAX: usize = 5;
 
 /// Returns no finding if the registry cannot be read, which other checks report.
 pub(super) async fn examine(client: &Client, drained: &BTreeMap<String, HostDrain>) -> Vec<Finding> {
@@ -54,7 +52,7 @@ pub(super) async fn examine(client: &Client, drained: &BTreeMap<String, HostDrai
                 check: "instances",
                 about: About::Cluster,
                 severity: Severity::Warning,
-                message: format!("{service} has {} {state}: {}", count(ids.len(), "instance"), name(&ids)),
+                message: format!("{service} has {} {state}: {}", count(ids.len(), "instance"), some_of(&ids)),
                 remedy: "they get no requests until you run `registryctl up ID`".to_owned(),
             });
         }
@@ -66,9 +64,4 @@ fn by_service<'a>(all: impl Iterator<Item = (&'a String, &'a String)>) -> BTreeM
     let mut services = BTreeMap::<_, Vec<_>>::new();
     all.for_each(|(service, id)| services.entry(service.as_str()).or_default().push(id.as_str()));
     services
-}
-
-fn name(ids: &[&str]) -> String {
-    let rest = if ids.len() > NAMED_MAX { ", ..." } else { "" };
-    format!("{}{rest}", ids[..ids.len().min(NAMED_MAX)].join(", "))
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use flux_client::tables::Table;
 use flux_client::{Client, Error};
+use flux_records::wording::some_of;
 use flux_records::{KEY_SEPARATOR, PlacementRow};
 use flux_session::Session;
 use futures_util::{StreamExt, stream};
@@ -18,9 +19,6 @@ use crate::drains;
 /// The time for all lookups together. The remaining names count as unresolved.
 const LOOKUPS_TIMEOUT: Duration = Duration::from_secs(5);
 const LOOKUPS_AT_ONCE: usize = 16;
-
-/// The number of instances that a warning names.
-const NAMED_MAX: usize = 5;
 
 /// The name of the host that has each address.
 type Owners<'a> = BTreeMap<String, &'a str>;
@@ -56,13 +54,10 @@ pub(super) async fn of_host(
     let strays =
         Vec::from_iter(instances.iter().filter(|instance| unknown.contains(drains::address(instance))));
     if !strays.is_empty() {
-        let named =
-            strays.iter().take(NAMED_MAX).map(|instance| format!("{} at {}", instance.id, instance.url));
-        let rest = (strays.len() > NAMED_MAX).then(|| format!("and {} more", strays.len() - NAMED_MAX));
         session.log(&format!(
             "warning: these instances belong to no known host, and stay in service: {}; if one runs on {}, run \
              `registryctl drain ID --wait` before you stop the host",
-            Vec::from_iter(named.chain(rest)).join(", "),
+            some_of(strays.iter().map(|instance| format!("{} at {}", instance.id, instance.url))),
             host.name
         ));
     }

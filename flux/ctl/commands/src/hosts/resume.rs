@@ -97,7 +97,7 @@ async fn name_missed_releases(session: &Session<'_>, host: &wire::Host, drain: &
             deploy.outcome == Some(DeployOutcome::Promoted) && deploy.from_version != deploy.to_version
         });
         let is_missed = |deploy: &&Deploy| {
-            !deploy.hosts.iter().any(|other| other.name == placement.host && other.state == "done")
+            !deploy.hosts.iter().any(|other| other.name == placement.host && other.is_done)
         };
         if let Some(Deploy { to_version: version, .. }) = last.filter(is_missed) {
             session.log(&format!(

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use flux_records::wording::count;
 use flux_session::output::line;
 use flux_session::registry::keys::failed;
 use flux_session::{CliError, Session};
@@ -11,7 +12,7 @@ use proto::registry::v1 as wire;
 use serde_json::json;
 
 use super::file::{self, Content, KeyFile};
-use super::{check_writable, count_keys, input, warn_of_paths};
+use super::{check_writable, input, warn_of_paths};
 
 /// The file is held in memory. An export is a third larger than its values.
 const FILE_BYTES_MAX: usize = 2 << 30;
@@ -57,7 +58,7 @@ pub(super) async fn run(session: &mut Session<'_>, what: &Import) -> Result<(), 
     let text = if session.output.json {
         line(&json!({ "imported": imported, "skipped": skipped }))
     } else {
-        format!("imported {}\n", count_keys(imported))
+        format!("imported {}\n", count(imported, "key"))
     };
     session.print(&text)
 }

@@ -8,13 +8,14 @@ use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use flux_client::{Answer, OperationResult, Transaction, VALUE_BYTES_MAX};
 use flux_input::command;
+use flux_records::wording::count;
 use flux_session::output::console::printable;
 use flux_session::output::line;
 use flux_session::registry::keys::{failed, warn_of_slash};
 use flux_session::{CliError, Session};
 use serde_json::json;
 
-use super::{NAMED_KEYS_MAX, check_writable, count_keys, input, name_keys, no_key, warn_of_paths};
+use super::{NAMED_KEYS_MAX, check_writable, input, name_keys, no_key, warn_of_paths};
 
 /// The registry's limit on the keys that one call deletes.
 const DELETED_KEYS_MAX: usize = 32_768;
@@ -204,7 +205,7 @@ pub(super) async fn delete(session: &mut Session<'_>, what: &Delete) -> Result<(
     if !names.is_empty() {
         session.log(&format!("deleted {}", name_keys(&names)));
     }
-    session.print(&format!("deleted {}\n", count_keys(answer.value as usize)))
+    session.print(&format!("deleted {}\n", count(answer.value as usize, "key")))
 }
 
 /// Lists the keys that `delete` would delete, and fails where it would fail.
@@ -225,7 +226,7 @@ async fn preview(session: &mut Session<'_>, what: &Delete) -> Result<(), CliErro
         line(&json!({ "revision": revision, "dry_run": true, "deleted": names.len(), "keys": names }))
     } else {
         let lines: String = names.iter().map(|name| format!("{}\n", printable(name))).collect();
-        format!("{lines}would delete {}\n", count_keys(names.len()))
+        format!("{lines}would delete {}\n", count(names.len(), "key"))
     };
     session.print(&text)?;
     if names.len() > DELETED_KEYS_MAX {

@@ -9,11 +9,12 @@ use flux_client::tables::TableOutcome;
 use flux_client::{Client, RouteInfo, RoutesChange, RoutesChanged};
 use flux_input::command;
 use flux_input::file::{self, Streams};
+use flux_records::wording::some_of;
 use flux_routes::{GivenRoute, RoutesFile, StoredRoute};
 use flux_session::files::out_file::blocking;
 use flux_session::flags::routes::{RouteFlags, refused};
 use flux_session::output::console::printable;
-use flux_session::output::{line, some_of};
+use flux_session::output::line;
 use flux_session::{CliError, Session};
 use serde_json::json;
 
@@ -193,7 +194,7 @@ fn refuse_removal(service: &str, listed: &[RouteInfo], given: &[StoredRoute]) ->
         return Ok(());
     }
     Err(CliError::Refused {
-        what: format!("--route would remove these routes of {service}: {}", some_of(removed.into_iter())),
+        what: format!("--route would remove these routes of {service}: {}", some_of(removed)),
         hint: "give --add to keep them, or --replace to remove them; nothing was changed".to_owned(),
     })
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use flux_client::Error;
-use flux_session::output::some_of;
+use flux_records::wording::some_of;
 use flux_session::{CliError, Session};
 use serde_json::json;
 

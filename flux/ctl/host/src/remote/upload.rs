@@ -4,6 +4,7 @@ use std::io::{self, Seek};
 use std::path::{Path, PathBuf};
 
 use flux_input::command;
+use flux_records::wording::some_of;
 use flux_session::registry::host_list;
 use flux_session::{CliError, Session};
 use proto::registry::v1 as wire;
@@ -12,9 +13,6 @@ use super::archive::{self, Packed};
 use super::protocol::{Archive, Inspection, Place, Request};
 use super::ssh::{self, Connection, Scope};
 use super::{OnHosts, choose, originals};
-
-/// The most private files that a warning names.
-const NAMED_MAX: usize = 5;
 
 /// Sends `directory` as `version` to the hosts that have a placement and are not off, or to those of them that `on` names.
 pub(crate) async fn for_deploy(
@@ -169,11 +167,9 @@ pub(crate) async fn pack(
         hint: "--upload takes the directory with the release's files".to_owned(),
     })?;
     if !packed.private.is_empty() {
-        let (named, others) = packed.private.split_at(packed.private.len().min(NAMED_MAX));
-        let named = Vec::from_iter(named.iter().map(|path| path.display().to_string())).join(", ");
-        let others = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        let named = some_of(packed.private.iter().map(|path| path.display()));
         session.log(&format!(
-            "warning: on the hosts, only root can read {named}{others}; if the service must, run `chmod -R o+rX PATH` here"
+            "warning: on the hosts, only root can read {named}; if the service must, run `chmod -R o+rX PATH` here"
         ));
     }
     Ok(packed)

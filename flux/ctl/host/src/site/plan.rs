@@ -6,8 +6,9 @@ mod service;
 use std::collections::BTreeMap;
 
 use flux_commands::service::declared::{Declared, Update};
+use flux_records::wording::some_of;
 use flux_session::output::console::printable;
-use flux_session::output::{line, some_of};
+use flux_session::output::line;
 use flux_session::{CliError, Session};
 use serde_json::json;
 
@@ -78,10 +79,7 @@ impl<'a> Plan<'a> {
             cluster.labelled.iter().filter(|name| !flags.prune && file.service(name).is_none()),
         );
         if !kept.is_empty() {
-            session.log(&format!(
-                "warning: the file no longer has {}, which --prune removes",
-                some_of(kept.into_iter())
-            ));
+            session.log(&format!("warning: the file no longer has {}, which --prune removes", some_of(kept)));
         }
         all.retain(|(_, changes)| !changes.0.is_empty());
         Ok((Plan { balancers, services, removals }, all))

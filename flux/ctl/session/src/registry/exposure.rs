@@ -1,11 +1,11 @@
 //! Keeps a command from leaving an internal service open to the public by mistake. Every route is public, whatever its name.
 
 use flux_client::{Client, RouteInfo};
+use flux_records::wording::some_of;
 use flux_routes::StoredRoute;
 use serde_json::Value;
 
 use crate::CliError;
-use crate::output::some_of;
 
 const PRIVATE_SUFFIXES: [&str; 8] =
     [".internal", ".localhost", ".local", ".lan", ".home.arpa", ".private", ".consul", ".svc"];

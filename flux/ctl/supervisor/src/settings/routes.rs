@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use flux_client::RoutesChange;
 use flux_input::command;
+use flux_records::wording::some_of;
 use flux_routes::StoredRoute;
 use flux_session::flags::routes::{command_for_options, refused};
-use flux_session::output::some_of;
 use flux_session::registry::exposure;
 use flux_session::{CliError, Session};
 use proto::registry::v1::RouteEntry;
@@ -184,5 +184,5 @@ pub(crate) async fn addresses(session: &Session<'_>, service: &str) -> Option<St
     let _ = timeout(LOOKUP_TIMEOUT, look_up).await;
     let served = routes.iter().filter(|route| is(route, State::Served));
     let urls: Vec<&String> = served.flat_map(|route| &route.urls).collect();
-    (!urls.is_empty()).then(|| some_of(urls.into_iter()))
+    (!urls.is_empty()).then(|| some_of(urls))
 }

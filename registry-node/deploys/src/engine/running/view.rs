@@ -109,11 +109,7 @@ pub(super) fn time_out(deploy: &Deploy, waited: Duration, what: String) -> Next 
 pub(super) fn name_hosts<'a>(hosts: impl IntoIterator<Item = &'a str>) -> Option<String> {
     let mut hosts = hosts.into_iter().peekable();
     hosts.peek()?;
-    let first = hosts.by_ref().take(3).collect::<Vec<_>>().join(", ");
-    Some(match hosts.count() {
-        0 => first,
-        more => format!("{first} and {more} more"),
-    })
+    Some(flux_records::wording::first_of(3, hosts))
 }
 
 pub(super) fn with_detail(text: String, detail: &str) -> String {

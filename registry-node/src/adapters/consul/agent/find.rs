@@ -6,14 +6,12 @@
 use std::{net::IpAddr, sync::Arc};
 
 use axum::http::StatusCode;
+use flux_records::wording::some_of;
 use registry_catalog::{InstanceId, Protocol, Record, Spec};
 use registry_core::registry::{Consistency, Error};
 use registry_formats::consul::{Instance, quote};
 
 use crate::adapters::consul::{call::Call, reply::Failure};
-
-/// Maximum number of nodes that an error message names.
-const NODES_NAMED_MAX: usize = 5;
 
 /// The readable instances that have an id, and the caller's node.
 pub struct Matches {
@@ -43,11 +41,7 @@ impl Matches {
         if self.records.is_empty() {
             return Ok(());
         }
-        let named = self.records.iter().take(NODES_NAMED_MAX);
-        let mut nodes = named.map(|record| quote(Instance::of(record).node())).collect::<Vec<_>>().join(", ");
-        if self.records.len() > NODES_NAMED_MAX {
-            nodes = format!("{nodes} and {} more", self.records.len() - NODES_NAMED_MAX);
-        }
+        let nodes = some_of(self.records.iter().map(|record| quote(Instance::of(record).node())));
         Err(Failure::not_found(format!(
             "Unknown {kind} ID {} on the node {}. It is registered on {nodes}. Call from the address that registered \
              it, or remove it with catalog/deregister and its Node",
