@@ -62,8 +62,10 @@ const SLOW_PROBES_MAX: usize = 256;
 /// accepts connections, so each probe opens one as long as that is cheap.
 const KEEP_ALIVE_RATE: f64 = 1_000.0;
 
-/// Above that rate, a probe starts up to this much early, together with one that is due. That saves wake-ups.
-const PROBE_BATCH_WINDOW: Duration = Duration::from_millis(10);
+/// Routine probes start in groups of about this size, which saves wake-ups. For that they start early, by up to a tenth of
+/// their interval. At high rates, a group has the probes of [`PROBE_GROUP_TIME_MIN`].
+const PROBE_GROUP: usize = 16;
+const PROBE_GROUP_TIME_MIN: Duration = Duration::from_millis(10);
 
 /// How often request counts are added to the outlier windows. Equal to the width of a window bucket.
 const COUNT_INTERVAL: Duration = Duration::from_secs(1);
@@ -328,10 +330,16 @@ impl State {
         let keeps_alive =
             self.endpoints.awaiting_probes() as f64 > KEEP_ALIVE_RATE * self.policy.interval.as_secs_f64();
         let is_any_due = self.endpoints.due_probes(now, false).next().is_some();
-        let until = if keeps_alive && is_any_due { now + PROBE_BATCH_WINDOW } else { now };
+        let groups = (self.endpoints.awaiting_probes() / PROBE_GROUP).max(10) as u32;
+        let lead = (self.policy.interval / groups).max(PROBE_GROUP_TIME_MIN);
+        let may_start = |id: &&Arc<str>| {
+            let member = &self.endpoints.by_id()[&***id];
+            member.probe_not_before <= now && (member.probe_due <= now || member.is_settled())
+        };
+        let group =
+            self.endpoints.due_probes(if is_any_due { now + lead } else { now }, false).filter(may_start);
         let slow = self.endpoints.due_probes(now, true).take(SLOW_PROBES_MAX - self.slow_tickets.len());
-        let due: Vec<Arc<str>> =
-            self.endpoints.due_probes(until, false).chain(slow).take(max).cloned().collect();
+        let due: Vec<Arc<str>> = group.chain(slow).take(max).cloned().collect();
         let orders = due.into_iter().filter_map(|id| {
             let number = self.next_ticket;
             self.next_ticket += 1;

@@ -5151,6 +5151,9 @@ pub struct ServeLogsResponse {
     /// The most text that it may have.
     #[prost(uint32, tag = "4")]
     pub bytes_max: u32,
+    /// Whether the node checks tokens.
+    #[prost(bool, tag = "5")]
+    pub authentication_enabled: bool,
 }
 /// The state of an instance at one participant.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

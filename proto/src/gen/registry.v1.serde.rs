@@ -35834,6 +35834,9 @@ impl serde::Serialize for ServeLogsResponse {
         if self.bytes_max != 0 {
             len += 1;
         }
+        if self.authentication_enabled {
+            len += 1;
+        }
         let mut struct_ser = serializer.serialize_struct("registry.v1.ServeLogsResponse", len)?;
         if let Some(v) = self.header.as_ref() {
             struct_ser.serialize_field("header", v)?;
@@ -35851,6 +35854,9 @@ impl serde::Serialize for ServeLogsResponse {
         if self.bytes_max != 0 {
             struct_ser.serialize_field("bytesMax", &self.bytes_max)?;
         }
+        if self.authentication_enabled {
+            struct_ser.serialize_field("authenticationEnabled", &self.authentication_enabled)?;
+        }
         struct_ser.end()
     }
 }
@@ -35867,6 +35873,8 @@ impl<'de> serde::Deserialize<'de> for ServeLogsResponse {
             "position",
             "bytes_max",
             "bytesMax",
+            "authentication_enabled",
+            "authenticationEnabled",
         ];
 
         #[allow(clippy::enum_variant_names)]
@@ -35875,6 +35883,7 @@ impl<'de> serde::Deserialize<'de> for ServeLogsResponse {
             QueryId,
             Position,
             BytesMax,
+            AuthenticationEnabled,
             __SkipField__,
         }
         impl<'de> serde::Deserialize<'de> for GeneratedField {
@@ -35901,6 +35910,7 @@ impl<'de> serde::Deserialize<'de> for ServeLogsResponse {
                             "queryId" | "query_id" => Ok(GeneratedField::QueryId),
                             "position" => Ok(GeneratedField::Position),
                             "bytesMax" | "bytes_max" => Ok(GeneratedField::BytesMax),
+                            "authenticationEnabled" | "authentication_enabled" => Ok(GeneratedField::AuthenticationEnabled),
                             _ => Ok(GeneratedField::__SkipField__),
                         }
                     }
@@ -35924,6 +35934,7 @@ impl<'de> serde::Deserialize<'de> for ServeLogsResponse {
                 let mut query_id__ = None;
                 let mut position__ = None;
                 let mut bytes_max__ = None;
+                let mut authentication_enabled__ = None;
                 while let Some(k) = map_.next_key()? {
                     match k {
                         GeneratedField::Header => {
@@ -35956,6 +35967,12 @@ impl<'de> serde::Deserialize<'de> for ServeLogsResponse {
                                 Some(map_.next_value::<::pbjson::private::NumberDeserialize<_>>()?.0)
                             ;
                         }
+                        GeneratedField::AuthenticationEnabled => {
+                            if authentication_enabled__.is_some() {
+                                return Err(serde::de::Error::duplicate_field("authenticationEnabled"));
+                            }
+                            authentication_enabled__ = Some(map_.next_value()?);
+                        }
                         GeneratedField::__SkipField__ => {
                             let _ = map_.next_value::<serde::de::IgnoredAny>()?;
                         }
@@ -35966,6 +35983,7 @@ impl<'de> serde::Deserialize<'de> for ServeLogsResponse {
                     query_id: query_id__.unwrap_or_default(),
                     position: position__.unwrap_or_default(),
                     bytes_max: bytes_max__.unwrap_or_default(),
+                    authentication_enabled: authentication_enabled__.unwrap_or_default(),
                 })
             }
         }

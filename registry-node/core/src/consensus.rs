@@ -110,6 +110,11 @@ impl Consensus {
         self.0.node.tick(interval)
     }
 
+    /// Returns the last time up to `time` at which a [`Consensus::tick`] of `interval` ends.
+    pub(crate) fn last_tick(&self, time: Instant, interval: Duration) -> Instant {
+        self.0.node.round_down(time, interval)
+    }
+
     /// Spawns a background task that the node waits for at shutdown.
     pub(crate) fn spawn(&self, task: impl Future<Output: Send + 'static> + Send + 'static) {
         self.0.node.spawn(task);

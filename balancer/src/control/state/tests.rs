@@ -16,6 +16,7 @@ use crate::table::Services;
 mod backoff;
 mod barriers;
 mod expired;
+mod groups;
 mod routed;
 mod same_address;
 mod silent_hosts;

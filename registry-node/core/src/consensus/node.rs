@@ -207,9 +207,13 @@ impl Node {
 
     /// Sleeps until the next multiple of `interval` since the start.
     pub fn tick(&self, interval: Duration) -> tokio::time::Sleep {
-        let now = Instant::now();
-        let passed = Duration::from_nanos(((now - self.started).as_nanos() % interval.as_nanos()) as u64);
-        tokio::time::sleep_until(now + (interval - passed))
+        tokio::time::sleep_until(self.round_down(Instant::now() + interval, interval))
+    }
+
+    /// Rounds `time` down to a multiple of `interval` since the start.
+    pub fn round_down(&self, time: Instant, interval: Duration) -> Instant {
+        let excess = (time - self.started).as_nanos().checked_rem(interval.as_nanos());
+        time - Duration::from_nanos_u128(excess.unwrap_or(0))
     }
 
     pub fn uptime(&self) -> Duration {

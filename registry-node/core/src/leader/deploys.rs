@@ -26,6 +26,8 @@ use crate::{
 const BUSY_TICK: Duration = Duration::from_millis(50);
 /// How often a request is applied again because a transition has overtaken it.
 const ATTEMPTS_MAX: usize = 8;
+/// About this many held calls of supervisors end together, which saves wake-ups.
+const HELD_GROUP: usize = 32;
 /// The maximum number of placements in a response.
 const PAGE_MAX: usize = 1_000;
 
@@ -242,6 +244,12 @@ impl Inner {
         Err(Error::Overloaded { what: format!("changes to the deploys of {service}") })
     }
 
+    /// Returns when to release a supervisor's call. It is up to a tenth of `hold` early, so that calls end in groups.
+    pub(super) fn end_of_hold(&self, term: u64, began: Instant, hold: Duration) -> Result<Instant, Error> {
+        let supervisors = self.look(term, |term, _| term.engine.supervisor_count())?;
+        Ok(self.consensus.last_tick(began + hold, hold / (supervisors / HELD_GROUP).max(10) as u32))
+    }
+
     async fn follow(
         &self,
         term: u64,
@@ -260,7 +268,7 @@ impl Inner {
             self.write_placement(write, &report.owner, why).await;
         }
         Box::pin(self.store_health(term, service, report)).await;
-        let until = if holds { began + heard.hold } else { began };
+        let until = if holds { self.end_of_hold(term, began, heard.hold)? } else { began };
         loop {
             let (own, table) = self.watchable.read(|catalog| {
                 (catalog.versions_revision(service), catalog.table(Table::Deploys).revision())

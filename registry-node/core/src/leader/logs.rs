@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use registry_catalog::ServiceName;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{
     HOLD_MAX, Inner,
@@ -32,7 +32,8 @@ impl Inner {
                 let answer = answer.clone();
                 let woken =
                     self.look(term, |term, _| term.relay.hear(service, source, answer, Instant::now()))??;
-                let _ = timeout(HOLD_MAX.min(*hold), woken).await; // the end of the term also wakes it
+                let until = self.end_of_hold(term, Instant::now(), HOLD_MAX.min(*hold))?;
+                let _ = timeout_at(until, woken).await; // the end of the term also wakes it
                 self.look(term, |term, _| Response::LogQuery(term.relay.query(service, &source.id)))
             }
         }

@@ -162,6 +162,11 @@ impl Engine {
         Some(Heard { hold: if is_busy { busy } else { HOLD_IDLE }, placement })
     }
 
+    /// Returns the number of supervisors of all services.
+    pub fn supervisor_count(&self) -> usize {
+        self.supervisor_count
+    }
+
     /// Keeps the output of the first host that fails in a deploy.
     fn keep_output(&mut self, service: &ServiceName, report: &SupervisorReport) {
         let SupervisorReport { deploy_id, host, state, .. } = report;

@@ -51,7 +51,11 @@ pub async fn serve_logs(
     let wait = Duration::from_millis(request.wait_ms.into());
     let answer =
         client.until_shutdown(Box::pin(client.registry.serve_logs(service, source, page, wait))).await?;
-    let mut response = pb::ServeLogsResponse { header: Some(header(&answer.header)), ..Default::default() };
+    let mut response = pb::ServeLogsResponse {
+        header: Some(header(&answer.header)),
+        authentication_enabled: client.registry.identity().is_authenticated(),
+        ..Default::default()
+    };
     if let Some(query) = answer.value {
         // JSON's escapes can double the text.
         response.bytes_max = PAGE_BYTES_MAX.min(client.api.limits.message_bytes_max / 3) as u32;

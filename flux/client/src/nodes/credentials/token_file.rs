@@ -18,7 +18,7 @@ const CHECK_TIMEOUT: Duration = Duration::from_millis(500);
 /// How often the file is checked for [`TokenFile::current`].
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The same for a client, which also checks it after each denial.
-const POLL_INTERVAL_FOR_CALLS: Duration = Duration::from_secs(2);
+const POLL_INTERVAL_FOR_CALLS: Duration = Duration::from_secs(10);
 
 /// A token in a file that may be rotated.
 ///

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::ffi::OsStrExt;
+use std::str::FromStr;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
@@ -180,7 +181,7 @@ pub(crate) fn is_active(pid: Pid) -> bool {
 
 /// Returns whether a signal has stopped the process. A debugger's stop does not count.
 pub(crate) fn is_stopped(pid: Pid) -> bool {
-    status_field(pid, "State:").is_some_and(|state| state.starts_with('T'))
+    stat_field(pid, 3) == Some('T')
 }
 
 fn socket_inode(link: &[u8]) -> Option<u64> {
@@ -189,8 +190,13 @@ fn socket_inode(link: &[u8]) -> Option<u64> {
 
 /// Returns [`Process::started`], also of a zombie.
 pub(crate) fn start_time(pid: Pid) -> Option<u64> {
+    stat_field(pid, 22)
+}
+
+/// Returns a field after the name, by its number in the manual.
+fn stat_field<T: FromStr>(pid: Pid, number: usize) -> Option<T> {
     let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
-    String::from_utf8_lossy(&stat).rsplit_once(") ")?.1.split(' ').nth(22 - 3)?.parse().ok()
+    String::from_utf8_lossy(&stat).rsplit_once(") ")?.1.split(' ').nth(number - 3)?.parse().ok()
 }
 
 /// Returns whether `/proc` is mounted, and is that of this PID namespace.
