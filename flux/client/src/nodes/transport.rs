@@ -22,7 +22,7 @@ use bytes::Bytes;
 use futures_util::Stream;
 use proto::registry::v1 as wire;
 use tokio::sync::watch;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use self::call::{Reply, Request};
 use crate::error::Code;
@@ -38,6 +38,11 @@ pub(crate) const RESPONSE_BYTES_MAX: usize = 64 << 20;
 
 /// The start of the message for a response from a proxy or from another kind of server.
 const NOT_A_REGISTRY: &str = "not a registry";
+
+/// The failure of a detection stands for this long, multiplied by the number of such failures in a row. A client's tasks
+/// would otherwise each keep connecting to the nodes that are down, which costs a host much CPU time in an outage.
+const UNREACHABLE_STEP: Duration = Duration::from_millis(20);
+const UNREACHABLE_MAX: Duration = Duration::from_secs(1);
 
 /// A streamed response body.
 pub(crate) type ByteStream = Pin<Box<dyn Stream<Item = Result<Bytes, Error>> + Send>>;
@@ -72,10 +77,12 @@ pub(crate) struct Connections {
 struct Link {
     /// The detected protocol. Never [`Transport::Auto`].
     transport: Option<Transport>,
-    /// The result of the last detection. The channel is open while that detection runs.
+    /// The result of the last detection. The channel is open while that detection runs, or its failure stands.
     detection: Option<watch::Receiver<Option<Result<Detection, Failure>>>>,
     /// The number of consecutive detections that have timed out.
     timeouts: u32,
+    /// The number of consecutive detections that have failed without a timeout or an access error.
+    failures: u32,
     /// Whether gRPC is being probed in the background.
     awaits_grpc: bool,
 }
@@ -163,7 +170,23 @@ impl Connections {
         });
         if let Some(sender) = sender {
             let (connections, node) = (Arc::clone(self), node.clone());
-            tokio::spawn(async move { sender.send_replace(Some(connections.detect(&node).await)) });
+            tokio::spawn(async move {
+                let result = connections.detect(&node).await;
+                let is_unavailable = result.as_ref().is_err_and(|it| it.error.code() == Code::Unavailable);
+                let failures = connections.with_link(&node, |link| {
+                    link.failures = if is_unavailable && link.timeouts == 0 {
+                        link.failures.saturating_add(1)
+                    } else {
+                        0
+                    };
+                    link.failures
+                });
+                drop(connections);
+                sender.send_replace(Some(result));
+                if failures > 0 {
+                    sleep(UNREACHABLE_MAX.min(UNREACHABLE_STEP * failures)).await;
+                }
+            });
         }
         let gone = || Err(Failure::no_response(Error::new(Code::Unavailable, "the runtime has shut down")));
         let result = result.wait_for(Option::is_some).await.ok().and_then(|result| result.clone());

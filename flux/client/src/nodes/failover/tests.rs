@@ -60,3 +60,26 @@ async fn backup_attempts_share_one_timeout() {
     assert!(dispatcher.backup().await.is_err(), "no node responds");
     assert!(begun.elapsed() < 2 * limit, "took {:?}", begun.elapsed());
 }
+
+#[tokio::test]
+async fn callers_share_the_attempts_on_a_node_that_is_down() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("a free port");
+    let node = Node::parse(&listener.local_addr().expect("it is bound").to_string()).expect("an endpoint");
+    let connections = Connections::new(Transport::Auto, Arc::default(), Metrics::new(), None);
+    let dispatcher = Dispatcher::new(vec![node], connections, "t".into(), Duration::from_secs(2));
+    let calls =
+        futures_util::future::join_all((0..30).map(|_| dispatcher.call(wire::ListRequest::default())));
+    let mut accepted = 0;
+    let close_each = async {
+        loop {
+            drop(listener.accept().await);
+            accepted += 1;
+        }
+    };
+    tokio::select! {
+        results = calls => assert!(results.iter().all(Result::is_err)),
+        () = close_each => {}
+    }
+    // Two seconds hold 14 detections, with a connection for each protocol.
+    assert!((1..=45).contains(&accepted), "{accepted} connections");
+}
