@@ -8,6 +8,8 @@ use super::*;
 #[tokio::test(start_paused = true)]
 async fn simultaneous_timeouts_do_not_starve_other_tasks() {
     const TASKS: usize = 1_000;
+    // The clock stands still until the first tick, so that no task of a busy machine finds its deadline expired at once.
+    clock::set_cached(true);
     let (tasks, deadlines) = (LocalSet::new(), Rc::<Deadlines>::default());
     let (at, (sender, mut ended)) = (clock::refresh(), mpsc::channel(TASKS));
     for _ in 0..TASKS {
