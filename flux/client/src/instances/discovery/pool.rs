@@ -214,7 +214,7 @@ impl Pool {
     /// Acknowledges the reviewed changes, and lists the open requests of a paused service and of the instances that are no
     /// longer up.
     pub(super) fn report(&mut self, service: &str, report: &mut Report) {
-        let describe = |open| format!("{} in flight", wording::count(open as usize, "request"));
+        let describe = |open| format!("{} in flight", wording::count(open, "request"));
         let open =
             self.hold.pause.as_ref().map_or(0, |_| self.requests.values().map(|open| open.count).sum());
         let problem = (open > 0).then(|| Problem { kind: ProblemKind::Pending, reason: describe(open) });
