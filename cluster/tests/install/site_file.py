@@ -347,6 +347,14 @@ def staging_leaves_production_alone(world: World) -> None:
     assert state(world) == before and status(world) == "200"
 
 
+def missing_dns_records_delay_no_service(world: World) -> None:
+    server = "[/usr/bin/flux-cluster, release, --host, 0.0.0.0, --version, v1]"
+    services = "".join(f"  {name}: {{ on: host-1, route: {name}.example.com, command: {server} }}\n" for name in ("first", "second"))
+    edit(world, "  db:\n", f"{services}  db:\n")
+    changes, warning = run(world, APPLY).split("a certificate is missing")
+    assert "second: applying its settings" in changes and "does not resolve to a balancer" in warning
+
+
 def main(base: str, work: str, packages: str) -> None:
     subprocess.run([PEBBLE, "--install"], check=True)
     create_ssh_key(Path(work))
@@ -363,6 +371,7 @@ def main(base: str, work: str, packages: str) -> None:
             fourth_host,
             ci_deploys_without_secrets,
             staging_leaves_production_alone,
+            missing_dns_records_delay_no_service,
         ):
             since = time.monotonic()
             step(world)

@@ -97,7 +97,8 @@ pub struct Set {
     deadline: Duration,
     #[command(flatten)]
     reason: Reason,
-    /// Whether it is a step of `apply`, which prints no table, and may precede the service's first instance.
+    /// Whether it is a step of `apply`, which prints no table, waits for no certificate, and may precede the service's
+    /// first instance.
     #[arg(skip)]
     is_step: bool,
 }
@@ -274,16 +275,8 @@ async fn set(session: &mut Session<'_>, what: &Set) -> Result<(), CliError> {
             hint,
         )
         .await?;
-        let issued = Box::pin(certs::await_hosts(session, &new.hosts, began, *deadline)).await;
-        match issued {
-            // The site's DNS name may not point here yet, and the balancers keep trying.
-            Err(error) if what.is_step => {
-                session.log(&format!(
-                    "warning: {}; `registryctl certs` shows the attempts",
-                    error.explain(&[]).1
-                ));
-            }
-            issued => issued?,
+        if !what.is_step {
+            Box::pin(certs::await_hosts(session, &new.hosts, began, *deadline)).await?;
         }
     }
     Ok(())

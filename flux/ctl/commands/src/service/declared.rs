@@ -1,5 +1,7 @@
 //! The routes and settings that `flux.yaml` declares for a service, as a `service set` that makes the registry match them.
 
+use std::collections::BTreeSet;
+
 use clap::{Args, FromArgMatches};
 use flux_client::{RouteInfo, ServiceSettings};
 use flux_routes::StoredRoute;
@@ -41,6 +43,8 @@ pub struct Update {
     pub changes: Vec<String>,
     /// Whether it adds or changes a route that has a policy.
     pub protects: bool,
+    /// The hosts of the routes that it stores. [`Update::store`] does not wait for their certificates.
+    pub hosts: BTreeSet<String>,
 }
 
 /// Returns the value of each of the [`SETTING_FLAGS`] that stores `settings`.
@@ -154,6 +158,7 @@ impl Declared {
             };
             Box::pin(plan.require_private(&session.client)).await?;
         }
+        let mut hosts = BTreeSet::new();
         if let Some(change) = Box::pin(set.routes.read(session, service)).await? {
             let result = Box::pin(change.check(&session.client)).await?;
             for (verb, names) in
@@ -161,9 +166,10 @@ impl Declared {
             {
                 changes.extend(names.iter().map(|name| format!("{verb} the route {name}")));
             }
+            hosts = change.hosts;
         }
         let protects = self.routes.iter().any(|route| !route.spec().policies.is_empty() && !is_listed(route));
-        Ok((!changes.is_empty()).then_some(Update { set, changes, protects }))
+        Ok((!changes.is_empty()).then_some(Update { set, changes, protects, hosts }))
     }
 }
 

@@ -1,9 +1,13 @@
 //! Carries out a plan. Each step is a command that can be repeated, so a later `apply` continues after any of them.
 
+use std::time::Duration;
+
 use flux_client::{DeployOptions, LockGuard};
+use flux_commands::certs;
 use flux_commands::service::declared::{Declared, Update};
 use flux_session::{CliError, Session};
 use futures_util::FutureExt;
+use tokio::time::Instant;
 
 use super::cluster::{Cluster, Host, LABEL_PREFIX};
 use super::flags::Apply;
@@ -15,6 +19,9 @@ use crate::remote::protocol::{FromSite, Holding, Place, Request, Sent};
 use crate::remote::ssh::{self, Scope};
 use crate::remote::{originals, upload};
 use crate::system::failpoint;
+
+/// How long `apply` waits for the certificates of all new routes, after its last change.
+const CERTIFICATE_WAIT: Duration = Duration::from_secs(30);
 
 pub(super) struct Steps<'a> {
     pub flags: &'a Apply,
@@ -41,6 +48,13 @@ impl Steps<'_> {
         }
         if plan.balancers.comes_last {
             Box::pin(self.change_balancers(session, &plan.balancers)).await?;
+        }
+        let updates = plan.services.iter().filter_map(|plan| plan.update.as_ref());
+        let hosts = updates.flat_map(|update| update.hosts.iter().cloned()).collect();
+        // A name may not point here yet, and the balancers keep trying.
+        if let Err(error) = certs::await_hosts(session, &hosts, Instant::now(), CERTIFICATE_WAIT).await {
+            let (_, what, _) = error.explain(&[]);
+            session.log(&format!("warning: {what}; `registryctl certs` shows the attempts"));
         }
         Ok(())
     }
