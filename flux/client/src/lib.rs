@@ -22,7 +22,8 @@ pub use client::{
 pub use client::{Backup, Builder, Client, Identity, NewToken, ParticipantInfo, ParticipantState, TokenInfo};
 pub use deploys::barrier::{Barrier, BarrierOutcome, BarrierReport, Budget, DEADLINE_DEFAULT, Unconfirmed};
 pub use deploys::deploy::{
-    Deploy, DeployChange, DeployHost, DeployOptions, DeployOutcome, DeployStage, ServiceDeploys,
+    Deploy, DeployChange, DeployHost, DeployHostState, DeployOptions, DeployOutcome, DeployStage,
+    ServiceDeploys,
 };
 pub use deploys::deploy_routing::{DeployPhase, DeployRouting};
 pub use deploys::participant::{Participant, Report};

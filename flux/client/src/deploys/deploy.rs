@@ -1,5 +1,6 @@
 //! The options of a deploy, and its state as the registry reports it.
 
+use std::fmt;
 use std::time::Duration;
 
 use proto::registry::v1 as wire;
@@ -238,13 +239,53 @@ pub struct DeployHost {
     pub name: String,
     /// Whether it is a supervisor.
     pub follows: bool,
-    /// One of `waiting`, `starting`, `ready`, `failed`, `vanished`, `stopping` and `done`.
-    pub state: String,
-    /// Whether it runs only the winning version.
-    #[serde(skip)]
-    pub is_done: bool,
+    /// Its progress.
+    pub state: DeployHostState,
     /// The reason for the state, or empty.
     pub detail: String,
+}
+
+/// The progress of a [`DeployHost`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum DeployHostState {
+    /// It has no copy of the new version.
+    Waiting,
+    /// Its copy is not ready yet.
+    Starting,
+    /// Its copy is ready.
+    Ready,
+    /// Its copy could not start, or has exited.
+    Failed,
+    /// It has stopped reporting, and is not waited for.
+    Vanished,
+    /// It still runs the losing version.
+    Stopping,
+    /// It runs only the winning version.
+    Done,
+}
+
+impl DeployHostState {
+    fn from_wire(state: wire::deploy_host::State) -> DeployHostState {
+        use wire::deploy_host::State;
+        match state {
+            State::Unspecified | State::Waiting => DeployHostState::Waiting,
+            State::Starting => DeployHostState::Starting,
+            State::Ready => DeployHostState::Ready,
+            State::Failed => DeployHostState::Failed,
+            State::Vanished => DeployHostState::Vanished,
+            State::Stopping => DeployHostState::Stopping,
+            State::Done => DeployHostState::Done,
+        }
+    }
+}
+
+/// Writes the name that it has in JSON.
+impl fmt::Display for DeployHostState {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(out)
+    }
 }
 
 impl From<wire::DeployResponse> for DeployChange {
@@ -281,8 +322,7 @@ impl From<wire::Deploy> for Deploy {
             new_failures: stage.new_failures,
         };
         let host = |host: wire::DeployHost| DeployHost {
-            state: host.state().as_str_name().to_ascii_lowercase(),
-            is_done: host.state() == wire::deploy_host::State::Done,
+            state: DeployHostState::from_wire(host.state()),
             name: host.name,
             follows: host.follows,
             detail: host.detail,

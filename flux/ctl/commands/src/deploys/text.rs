@@ -199,8 +199,10 @@ pub(super) fn details(service: &ServiceDeploys) -> String {
     let mut text = format!("\n{}\n", printable(&format!("current version: {current}{previous}{standby}")));
     if let Some(running) = deploys.first().filter(|it| it.phase != DeployPhase::Done && !it.hosts.is_empty())
     {
-        let rows =
-            running.hosts.iter().map(|host| vec![host.name.clone(), host.state.clone(), host.detail.clone()]);
+        let rows = running
+            .hosts
+            .iter()
+            .map(|host| vec![host.name.clone(), host.state.to_string(), host.detail.clone()]);
         text += &format!("\n{}", table(&["HOST", "STATE", "DETAIL"], rows.collect()));
     }
     text

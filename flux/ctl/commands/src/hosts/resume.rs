@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use flux_client::internal::is_retiring;
 use flux_client::tables::{RowWrite, Table};
-use flux_client::{Code, Deploy, DeployOutcome, ParticipantState, Status};
+use flux_client::{Code, Deploy, DeployHostState, DeployOutcome, ParticipantState, Status};
 use flux_input::command;
 use flux_records::drain::{DrainState, HostDrain};
 use flux_session::flags::instance::Reason;
@@ -97,7 +97,10 @@ async fn name_missed_releases(session: &Session<'_>, host: &wire::Host, drain: &
             deploy.outcome == Some(DeployOutcome::Promoted) && deploy.from_version != deploy.to_version
         });
         let is_missed = |deploy: &&Deploy| {
-            !deploy.hosts.iter().any(|other| other.name == placement.host && other.is_done)
+            !deploy
+                .hosts
+                .iter()
+                .any(|other| other.name == placement.host && other.state == DeployHostState::Done)
         };
         if let Some(Deploy { to_version: version, .. }) = last.filter(is_missed) {
             session.log(&format!(
