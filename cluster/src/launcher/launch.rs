@@ -8,6 +8,8 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use flux_records::wording::count;
+
 use crate::launcher::{
     adapters,
     error::at,
@@ -163,10 +165,10 @@ fn own(options: &Options, given: Option<Vec<ProcessSpec>>, features: Features) -
 async fn bring_up(cluster: &Cluster, options: &Options) -> Result<(), Error> {
     let specs = cluster.specs()?;
     let (nodes, balancers, backends) = counts(specs.iter());
-    let (balancers, backends) = (noun(balancers, "balancer"), noun(backends, "sample backend"));
+    let (balancers, backends) = (count(balancers, "balancer"), count(backends, "sample backend"));
     let (registry, others): (Vec<_>, Vec<_>) =
         specs.iter().partition(|spec| matches!(spec.kind, Kind::Node { .. }));
-    let groups = [(registry, noun(nodes, "registry node")), (others, format!("{balancers} and {backends}"))];
+    let groups = [(registry, count(nodes, "registry node")), (others, format!("{balancers} and {backends}"))];
     for (group, what) in groups {
         if group.is_empty() {
             continue;
@@ -226,12 +228,8 @@ fn counts<'a>(specs: impl Iterator<Item = &'a ProcessSpec>) -> (usize, usize, us
 }
 
 fn layout((nodes, balancers, backends): (usize, usize, usize), host: Ipv4Addr) -> String {
-    let (nodes, balancers) = (noun(nodes, "node"), noun(balancers, "balancer"));
-    format!("{nodes}, {balancers} and {} on {host}", noun(backends, "backend"))
-}
-
-fn noun(count: usize, what: &str) -> String {
-    format!("{count} {what}{}", if count == 1 { "" } else { "s" })
+    let (nodes, balancers) = (count(nodes, "node"), count(balancers, "balancer"));
+    format!("{nodes}, {balancers} and {} on {host}", count(backends, "backend"))
 }
 
 /// Returns the executable, the start of the ephemeral port range, and a function that checks whether a port is free on

@@ -95,7 +95,10 @@ fn warn_of_paths<'a>(session: &Session<'_>, keys: impl Iterator<Item = &'a str>)
 
 /// Names the first keys, and counts the others.
 pub(crate) fn name_keys(keys: &[impl AsRef<str>]) -> String {
-    first_of(NAMED_KEYS_MAX, keys.iter().map(|key| format!("{:?}", key.as_ref())))
+    first_of(
+        NAMED_KEYS_MAX,
+        keys.iter().map(|key| std::fmt::from_fn(|out| write!(out, "{:?}", key.as_ref()))),
+    )
 }
 
 /// Returns whether one of `grants` gives `role`, which is `kv-read` or `kv-write`, for all keys that start with `prefix`.

@@ -245,9 +245,8 @@ impl Inner {
     }
 
     /// Returns when to release a supervisor's call. It is up to a tenth of `hold` early, so that calls end in groups.
-    pub(super) fn end_of_hold(&self, term: u64, began: Instant, hold: Duration) -> Result<Instant, Error> {
-        let supervisors = self.look(term, |term, _| term.engine.supervisor_count())?;
-        Ok(self.consensus.last_tick(began + hold, hold / (supervisors / HELD_GROUP).max(10) as u32))
+    pub(super) fn end_of_hold(&self, supervisors: usize, began: Instant, hold: Duration) -> Instant {
+        self.consensus.last_tick(began + hold, hold / (supervisors / HELD_GROUP).max(10) as u32)
     }
 
     async fn follow(
@@ -258,8 +257,9 @@ impl Inner {
         (known, holds): (u64, bool),
     ) -> Result<DeployResponse, Error> {
         let began = Instant::now();
-        let heard = self.look(term, |term, catalog| {
-            term.engine.hear((catalog, &term.tracker), service, report, began.into_std())
+        let (heard, supervisors) = self.look(term, |term, catalog| {
+            let heard = term.engine.hear((catalog, &term.tracker), service, report, began.into_std());
+            (heard, term.engine.supervisor_count())
         })?;
         let heard = heard.ok_or_else(|| Error::Overloaded { what: "supervisors".into() })?;
         if let Some(write) = heard.placement {
@@ -268,7 +268,7 @@ impl Inner {
             self.write_placement(write, &report.owner, why).await;
         }
         Box::pin(self.store_health(term, service, report)).await;
-        let until = if holds { self.end_of_hold(term, began, heard.hold)? } else { began };
+        let until = if holds { self.end_of_hold(supervisors, began, heard.hold) } else { began };
         loop {
             let (own, table) = self.watchable.read(|catalog| {
                 (catalog.versions_revision(service), catalog.table(Table::Deploys).revision())

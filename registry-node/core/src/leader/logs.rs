@@ -30,10 +30,11 @@ impl Inner {
             }
             LogCall::Serve { source, answer, hold } => {
                 let answer = answer.clone();
-                let woken =
-                    self.look(term, |term, _| term.relay.hear(service, source, answer, Instant::now()))??;
-                let until = self.end_of_hold(term, Instant::now(), HOLD_MAX.min(*hold))?;
-                let _ = timeout_at(until, woken).await; // the end of the term also wakes it
+                let (woken, supervisors) = self.look(term, |term, _| {
+                    (term.relay.hear(service, source, answer, Instant::now()), term.engine.supervisor_count())
+                })?;
+                let until = self.end_of_hold(supervisors, Instant::now(), HOLD_MAX.min(*hold));
+                let _ = timeout_at(until, woken?).await; // the end of the term also wakes it
                 self.look(term, |term, _| Response::LogQuery(term.relay.query(service, &source.id)))
             }
         }

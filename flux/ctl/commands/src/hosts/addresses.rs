@@ -57,7 +57,7 @@ pub(super) async fn of_host(
         session.log(&format!(
             "warning: these instances belong to no known host, and stay in service: {}; if one runs on {}, run \
              `registryctl drain ID --wait` before you stop the host",
-            some_of(strays.iter().map(|instance| format!("{} at {}", instance.id, instance.url))),
+            some_of(strays.iter().map(|it| std::fmt::from_fn(|out| write!(out, "{} at {}", it.id, it.url)))),
             host.name
         ));
     }

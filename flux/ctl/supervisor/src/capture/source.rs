@@ -22,11 +22,11 @@ pub(super) async fn serve(session: &Session<'_>, capture: &Capture, service: &st
     (idle.service, idle.host, idle.wait_ms) = (service.to_owned(), host.to_owned(), HOLD_MS);
     idle.id = format!("{:016x}", capture.store.source());
     let mut query: Option<ServeLogsResponse> = None;
-    let (mut failures, mut has_confirmed_tokens) = (0u32, false);
+    let mut failures = 0u32;
     loop {
         // The registry may have restarted with other settings since the last call.
         let is_known = capture.is_public.get()
-            || has_confirmed_tokens && capture.has_tokens.get()
+            || failures == 0 && capture.has_tokens.get()
             || learn_authentication(session, capture).await;
         let mut request = idle.clone();
         if let Some(query) = query.take().filter(|_| is_known) {
@@ -39,7 +39,9 @@ pub(super) async fn serve(session: &Session<'_>, capture: &Capture, service: &st
         let began = Instant::now();
         let result = session.call(request).await;
         failures = if result.is_ok() { 0 } else { failures.saturating_add(1) };
-        has_confirmed_tokens = result.as_ref().is_ok_and(|answer| answer.value.authentication_enabled);
+        if let Ok(answer) = &result {
+            capture.has_tokens.set(answer.value.authentication_enabled);
+        }
         let gap = match result {
             Ok(answer) if answer.value.query_id == 0 => CALL_GAP.saturating_sub(began.elapsed()),
             Ok(answer) => {

@@ -29,15 +29,11 @@ pub(crate) struct Process {
 impl Process {
     /// Returns `None` if the process has exited.
     pub fn read(pid: Pid) -> Option<Process> {
-        let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
-        let stat = String::from_utf8_lossy(&stat);
-        let (name, rest) = stat.split_once('(')?.1.rsplit_once(") ")?;
-        let fields: Vec<&str> = rest.split(' ').collect();
-        // The manual numbers the fields from 1, and `rest` starts at the third.
-        let number = |nth: usize| fields.get(nth - 3)?.parse::<u64>().ok();
-        let id = |nth: usize| Some(Pid::from_raw(number(nth)?.try_into().ok()?));
+        let stat = Stat::read(pid)?;
+        let number = |nth| stat.field::<u64>(nth);
+        let id = |nth| stat.field(nth).map(Pid::from_raw);
         // A process whose first thread has exited looks like a zombie while its other threads run.
-        if matches!(fields[0], "Z" | "X") && number(20)? <= 1 {
+        if matches!(stat.field(3)?, 'Z' | 'X') && number(20)? <= 1 {
             return None;
         }
         Some(Process {
@@ -45,7 +41,7 @@ impl Process {
             parent: id(4)?,
             group: id(5)?,
             session: id(6)?,
-            name: name.to_owned(),
+            name: stat.name.clone(),
             started: number(22)?,
             handled: number(32)? | number(34)?,
         })
@@ -181,7 +177,7 @@ pub(crate) fn is_active(pid: Pid) -> bool {
 
 /// Returns whether a signal has stopped the process. A debugger's stop does not count.
 pub(crate) fn is_stopped(pid: Pid) -> bool {
-    stat_field(pid, 3) == Some('T')
+    Stat::read(pid).and_then(|stat| stat.field(3)) == Some('T')
 }
 
 fn socket_inode(link: &[u8]) -> Option<u64> {
@@ -190,13 +186,28 @@ fn socket_inode(link: &[u8]) -> Option<u64> {
 
 /// Returns [`Process::started`], also of a zombie.
 pub(crate) fn start_time(pid: Pid) -> Option<u64> {
-    stat_field(pid, 22)
+    Stat::read(pid)?.field(22)
 }
 
-/// Returns a field after the name, by its number in the manual.
-fn stat_field<T: FromStr>(pid: Pid, number: usize) -> Option<T> {
-    let stat = fs::read(format!("/proc/{pid}/stat")).ok()?;
-    String::from_utf8_lossy(&stat).rsplit_once(") ")?.1.split(' ').nth(number - 3)?.parse().ok()
+/// The content of `/proc/PID/stat`.
+struct Stat {
+    name: String,
+    /// The fields from the third on.
+    rest: String,
+}
+
+impl Stat {
+    fn read(pid: Pid) -> Option<Stat> {
+        let text = fs::read(format!("/proc/{pid}/stat")).ok()?;
+        let text = String::from_utf8_lossy(&text);
+        let (name, rest) = text.split_once('(')?.1.rsplit_once(") ")?;
+        Some(Stat { name: name.to_owned(), rest: rest.to_owned() })
+    }
+
+    /// Returns a field after the name, by its number in the manual.
+    fn field<T: FromStr>(&self, number: usize) -> Option<T> {
+        self.rest.split(' ').nth(number - 3)?.parse().ok()
+    }
 }
 
 /// Returns whether `/proc` is mounted, and is that of this PID namespace.
