@@ -125,7 +125,7 @@ impl Catalog {
             if old.is_some_and(|old| is_reported(&old.kind) == is_reported(&check.kind)) {
                 return None;
             }
-            let holder = self.list_node(Protocol::Consul, &foreign.node).find(|other| {
+            let holder = self.find_check_on_node(&foreign.node, &check.id).find(|other| {
                 let same = other.spec.check(&check.id).filter(|_| other.spec.id != spec.id);
                 same.is_some_and(|same| !is_reported(&same.kind) || !is_reported(&check.kind))
             })?;
