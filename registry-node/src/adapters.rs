@@ -34,7 +34,6 @@ use registry_core::{
     metrics::Metrics,
     registry::{Error, Gate, Member, Registry},
 };
-use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
@@ -214,9 +213,7 @@ pub async fn read_body(limits: &Limits, body: Body) -> Result<Bytes, Rejection> 
 
 /// Like [`read_body`], with another limit on the size.
 pub async fn read_body_up_to(limits: &Limits, body: Body, bytes_max: usize) -> Result<Bytes, Rejection> {
-    let late = |_| Problem::malformed("timed out reading the request body");
-    let read = api::read(body, bytes_max);
-    Ok(timeout(limits.body_timeout, read).await.map_err(late)??)
+    Ok(api::read(body, bytes_max, limits.body_timeout).await?)
 }
 
 /// Fails with 403 if the request can change state and may come from another site's web page. Insert the caller's

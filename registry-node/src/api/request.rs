@@ -124,10 +124,13 @@ pub async fn with_body(request: Request, api: &Api) -> Result<(Parts, Bytes), Pr
     if body.is_end_stream() {
         return Ok((parts, Bytes::new()));
     }
-    let late = |_| Problem::malformed("timed out reading the request body");
-    let read = read(body, api.limits.message_bytes_max);
-    let body = timeout(api.limits.body_timeout, read).await.map_err(late)??;
-    Ok((parts, body))
+    Ok((parts, read(body, api.limits.message_bytes_max, api.limits.body_timeout).await?))
+}
+
+fn too_slow(limit: Duration) -> String {
+    format!(
+        "timed out reading the request body after {limit:?}; send it faster, or raise the node's --body-timeout-ms"
+    )
 }
 
 /// Wraps the body of a gRPC request so that it fails if it does not fit in the node's budget, or is incomplete the body
@@ -157,9 +160,7 @@ impl HttpBody for Timed {
         let limit = self.limit;
         let deadline = self.deadline.get_or_insert_with(|| Box::pin(sleep(limit)));
         ready!(deadline.as_mut().poll(cx));
-        let late =
-            tonic::Status::invalid_argument(format!("timed out reading the request message after {limit:?}"));
-        Poll::Ready(Some(Err(late.into())))
+        Poll::Ready(Some(Err(tonic::Status::invalid_argument(too_slow(limit)).into())))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -171,13 +172,16 @@ impl HttpBody for Timed {
     }
 }
 
-/// Reads a body of at most `bytes_max` bytes, within the node's budget.
-pub async fn read(mut body: Body, bytes_max: usize) -> Result<Bytes, Problem> {
-    let result = read_unless_refused(&mut body, bytes_max).await;
-    if result.is_err() {
-        flux_body::discard(body).await;
-    }
-    result
+/// Reads a body of at most `bytes_max` bytes, within the time `limit` and the node's budget.
+pub async fn read(mut body: Body, bytes_max: usize, limit: Duration) -> Result<Bytes, Problem> {
+    let read = async move {
+        let result = read_unless_refused(&mut body, bytes_max).await;
+        if result.is_err() {
+            flux_body::discard(body).await;
+        }
+        result
+    };
+    timeout(limit, read).await.map_err(|_| Problem::malformed(too_slow(limit)))?
 }
 
 async fn read_unless_refused(body: &mut Body, bytes_max: usize) -> Result<Bytes, Problem> {
