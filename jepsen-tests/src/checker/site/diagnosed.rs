@@ -102,7 +102,14 @@ fn is_declared_off(log: &SiteLog, host: Host, during: &Range<u64>) -> bool {
             && fault.effect.separates(balancer)
             && overlap(&fault.during, during)
     };
-    let is_declared = |fault| is_given_up(fault, during) || may_be_out_of_service(log, host, during.clone());
+    // A balancer that starts during its silence stays removed.
+    let was_removed = |silence: &Fault| {
+        let mut own = log.faults.iter().filter(|it| it.effect.roles().contains(&balancer));
+        own.any(|it| {
+            is_given_up(it, during) && (silence.during.start..=silence.during.end).contains(&it.during.end)
+        })
+    };
+    let is_declared = |silence| was_removed(silence) || may_be_out_of_service(log, host, during.clone());
     log.hosts_at(during.end).len() > 1 && log.faults.iter().filter(silences).any(is_declared)
 }
 

@@ -59,7 +59,7 @@ impl Failure<'_> {
     fn excuse_for_call(&self) -> Option<Excuse> {
         match self.log.copy_of(self.request) {
             _ if self.is_from_broken_release() => Some(Excuse::BrokenRelease),
-            Some(copy) if self.is_open_at_crash_of(copy) => Some(Excuse::PickCrashed),
+            Some(copy) if self.precedes_notice_of_crash(copy) => Some(Excuse::PickCrashed),
             _ if self.log.faults.iter().any(|fault| self.has_picked_port_at_end_of_reuse(fault)) => {
                 Some(Excuse::PortReused)
             }
@@ -71,6 +71,18 @@ impl Failure<'_> {
             None if self.is_held_by_deploy(&self.request.during) => Some(Excuse::Ordered),
             None => self.follows_crash().then_some(Excuse::CopyCrashed),
         }
+    }
+
+    /// The caller learns of a crash when the first of the calls that were open then fails. A pause delays that.
+    fn precedes_notice_of_crash(&self, copy: &Process) -> bool {
+        let is_witness = |request: &&Request| {
+            request.via == Role::Caller
+                && !request.is_served()
+                && self.log.copy_of(request) == Some(copy)
+                && Failure { request, ..*self }.is_open_at_crash_of(copy)
+        };
+        let noticed = || self.log.requests.iter().filter(is_witness).map(|it| it.during.end).min();
+        self.is_open_at_crash_of(copy) || noticed().is_some_and(|at| self.request.during.start < at)
     }
 
     /// Returns whether the service may have been stopped, or paused for longer than the call could wait.

@@ -696,6 +696,16 @@ fn only_a_crash_of_the_picked_copy_excuses_a_call() {
 }
 
 #[test]
+fn caller_must_avoid_a_crashed_copy_once_a_held_call_has_failed_there() {
+    let after = |held_s| {
+        let site = Site::new().crash(WEB_1, 20).failed_call(19, Some(WEB_1)).lasting(held_s);
+        site.served(24, WEB_2).by_caller().failed_call(25, Some(WEB_1)).served(26, WEB_2).by_caller()
+    };
+    after(7).gives("PickCrashed");
+    after(4).gives("Served PickCrashed");
+}
+
+#[test]
 fn pick_fails_only_after_waiting_for_a_service_without_copies() {
     let waited = || Site::new().failed_call(32, None).lasting(5);
     waited().deployed("v2", "deploy --stop-first").gives("Ordered");

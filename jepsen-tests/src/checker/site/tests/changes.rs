@@ -265,6 +265,17 @@ fn drain_hides_failed_requests_from_doctor_only_at_a_silent_balancer() {
 }
 
 #[test]
+fn removal_hides_failed_requests_from_doctor_until_the_balancer_can_join_again() {
+    let cut_off_from = |start| {
+        let site = (20..60).fold(Site::new(), Site::failed).cut(20..60, Role::Balancer(1), Role::Services(1));
+        let site = site.fault(2..10, Effect::Wipe { host: 1, is_removed: true });
+        site.cut(start..60, Role::Balancer(1), Role::Node(1)).doctor(55, &[])
+    };
+    cut_off_from(8).gives("BalancerCrashed");
+    cut_off_from(20).gives("Diagnosed CopyUnreachable");
+}
+
+#[test]
 fn stopped_balancer_delays_nothing_and_fails_doctor() {
     let stopped = || Site::new().stopped(10..50);
     stopped()
