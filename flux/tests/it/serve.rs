@@ -110,3 +110,48 @@ async fn server_that_is_checked_fails_its_checks_before_it_stops_after_a_failed_
     stop.cancel();
     eventually("the check fails", DEADLINE, async || status().await == 503).await;
 }
+
+/// Callers may still have the record of an earlier process at this address.
+#[tokio::test]
+async fn server_finishes_its_requests_before_it_reports_a_refused_registration() {
+    let node = Node::start(&Catalog::new("c1")).await;
+    node.set(|settings| settings.token = Some("another".to_owned()));
+    let front = Middlebox::before(node.address, Mode::Refuse).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("an address");
+    let (arrived, released) = (CancellationToken::new(), CancellationToken::new());
+    let (arrival, release) = (arrived.clone(), released.clone());
+    let held = async move || {
+        arrival.cancel();
+        release.cancelled().await;
+        "done"
+    };
+    let client = Client::connect([&front.url]).expect("a client");
+    let server = client.serve(Instance::new("pay", "127.0.0.1", 0), Router::new().route("/", post(held)));
+    let server = tokio::spawn(server.listener(listener).into_future());
+    let request = http::request("POST", &format!("http://{address}"), &[], String::new());
+    let reply = tokio::spawn(async move { http::Client::new(false).try_send(request, DEADLINE).await });
+    within_deadline("the request to arrive", arrived.cancelled()).await;
+
+    front.set(Mode::Pass);
+    eventually("the port closes", DEADLINE, async || TcpStream::connect(address).await.is_err()).await;
+    assert!(!server.is_finished(), "a program would exit with the request open");
+    released.cancel();
+    assert_eq!(reply.await.expect("no panic").expect("a response").body, "done");
+    let result = within_deadline("the server to stop", server).await.expect("no panic");
+    assert!(result.is_err_and(|error| error.is_access_error()));
+}
+
+#[tokio::test]
+async fn listen_queue_holds_the_connections_that_follow_a_pause() {
+    let node = Node::start(&Catalog::new("c1")).await;
+    let client = Client::connect([node.url()]).expect("a client");
+    tokio::spawn(client.serve(Instance::new("pay", "127.0.0.1", 0), Router::new()).into_future());
+    let instance =
+        eventually("it registers", DEADLINE, async || client.list(None).await.ok()?.value.pop()).await;
+    // These calls block the only thread, so the server accepts none of the connections.
+    let address = SocketAddr::from(([127, 0, 0, 1], instance.port));
+    for _ in 0..300 {
+        std::net::TcpStream::connect_timeout(&address, DEADLINE).expect("room in the listen queue");
+    }
+}

@@ -17,6 +17,7 @@ use axum::response::IntoResponse;
 use flux_input::command;
 use flux_records::deadline::{DEADLINE_KEY, DrainDeadline};
 use http::{StatusCode, header::USER_AGENT};
+use socket2::SockRef;
 use tokio::net::TcpListener;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
@@ -30,6 +31,10 @@ use crate::{
 
 /// The default of [`Serve::grace`].
 const GRACE_DEFAULT: Duration = Duration::from_secs(10);
+
+/// The length of the listen queue. Callers that use the SDK send their held requests together after a pause, and Linux
+/// resets some of the connections that overflow the queue.
+const BACKLOG: i32 = 4_096;
 
 /// How the `User-Agent` starts in the health checks of balancers and of [`Client::discover`]. The path does not identify a
 /// check, because it may also be a page, such as `/`.
@@ -175,12 +180,14 @@ impl Serve {
             let _ = serving.await;
             return Ok(());
         }
-        let registration = tokio::select! {
+        // The server may have requests already, so a refusal shuts it down as the signal does.
+        let outcome = tokio::select! {
             biased;
-            () = &mut signal => None,
-            registration = client.register(instance) => Some(registration?),
+            () = &mut signal => Ok(None),
+            registration = client.register(instance) => registration.map(Some),
         };
-        if let Some(registration) = &registration {
+        let registration = outcome.as_ref().ok().and_then(Option::as_ref);
+        if let Some(registration) = registration {
             tokio::select! {
                 biased;
                 () = &mut signal => {}
@@ -189,7 +196,7 @@ impl Serve {
         }
         let began = Instant::now();
         drain_start.send_replace(Some(began));
-        let report = match &registration {
+        let report = match registration {
             Some(registration) => drain(&client, registration, deadline, &drain_start).await,
             None => None,
         };
@@ -208,12 +215,12 @@ impl Serve {
         on_stop();
         // Keep the lease until the requests in flight have finished.
         let _ = serving.await;
-        if let Some(registration) = &registration
+        if let Some(registration) = registration
             && registration.deregister().await.is_ok()
         {
             info!("deregistered");
         }
-        Ok(())
+        outcome.map(drop)
     }
 }
 
@@ -287,7 +294,11 @@ async fn listen(
     let failed = |error| Error::invalid(format!("cannot listen on host {local:?}, port {port}: {error}"));
     let listener = match listener {
         Some(listener) => listener,
-        None => TcpListener::bind((local.as_str(), port)).await.map_err(failed)?,
+        None => {
+            let listener = TcpListener::bind((local.as_str(), port)).await.map_err(failed)?;
+            SockRef::from(&listener).listen(BACKLOG).map_err(failed)?;
+            listener
+        }
     };
     let bound = listener.local_addr().map_err(failed)?;
     if port == 0 {

@@ -18,7 +18,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
@@ -30,6 +30,8 @@ use handler::{CRASH, Handler};
 
 pub(super) const GENERATION: &str = "TEST_GENERATION";
 const CRASHES: &str = "TEST_CRASHES";
+/// The held requests arrive together after a pause, and Linux resets some of those that overflow the listen queue.
+const BACKLOG: u32 = 4_096;
 const SLOW_START: Duration = Duration::from_secs(4);
 const CRASH_AFTER: Duration = Duration::from_millis(2_500);
 const LATE_CRASH_AFTER: Duration = Duration::from_secs(8);
@@ -72,7 +74,10 @@ pub async fn serve(args: &Args) -> anyhow::Result<()> {
         has_crashed: false,
         hung: None,
     };
-    let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, me.port)).await?;
+    let socket = TcpSocket::new_v4()?;
+    socket.set_reuseaddr(true)?;
+    socket.bind((Ipv4Addr::UNSPECIFIED, me.port).into())?;
+    let listener = socket.listen(BACKLOG)?;
     let mut harness = TcpStream::connect(args.harness).await?;
     harness.write_all(format!("{}\n", serde_json::to_string(&me)?).as_bytes()).await?;
     harness.set_nodelay(true)?;
@@ -86,12 +91,17 @@ pub async fn serve(args: &Args) -> anyhow::Result<()> {
         harness: reports.into(),
     });
     if me.service == Service::Mail {
+        let responder = Arc::clone(&handler);
         let respond = move |request: Request<Body>| async move {
-            handler.respond(request).await.map_err(|_| StatusCode::BAD_REQUEST)
+            responder.respond(request).await.map_err(|_| StatusCode::BAD_REQUEST)
         };
         let router = Router::new().route("/", any(respond));
         let server = flux::Client::from_env()?.serve(flux::Instance::from_env()?, router);
-        return Ok(server.listener(listener).deadline(MAIL_DEADLINE).await?);
+        return match server.listener(listener).deadline(MAIL_DEADLINE).await {
+            // The program ends on its own, so its callers get no drain.
+            Err(error) if error.is_access_error() => handler.crash(&format!("error: {error}")).await,
+            result => Ok(result?),
+        };
     }
     tokio::spawn(accept(listener, Arc::clone(&handler)));
     let lifetime = match flaw {
