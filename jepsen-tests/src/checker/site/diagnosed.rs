@@ -26,10 +26,12 @@ pub(super) fn check(log: &SiteLog, harmed: &[&Request], verdicts: &mut Verdicts)
     let clean = Vec::from_iter(clean.map(|diagnosis| diagnosis.during.clone()));
     check_overlooked(log, harmed, &clean, "doctor exited with 0", verdicts);
     check_overlooked(log, harmed, &log.heartbeats, "a heartbeat was sent", verdicts);
-    // A caller can be the witness of a rollback without being its cause.
+    // A caller can be the witness of a rollback without being its cause. The check that reports the alarm depends on
+    // whether `doctor` could read the node's metrics.
     let was_rewound = log.faults.iter().any(|it| matches!(it.effect, Effect::Rewind { .. }));
     let problems = log.diagnoses.iter().flat_map(|diagnosis| &diagnosis.problems);
-    let mut problems = problems.filter(|it| !(was_rewound && it.check == "rollback"));
+    let mut problems =
+        problems.filter(|it| !(was_rewound && it.message.contains("rolled back to older data")));
     // A barrier that waits for a balancer would not hold without the callers either. It lists the balancers first.
     let blames_caller =
         |it: &&Problem| it.message.contains(CALLER_NAME) && !it.message.contains("waiting for host-");

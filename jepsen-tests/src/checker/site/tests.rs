@@ -768,6 +768,16 @@ fn exit_of_a_caller_disturbs_neither_a_deploy_nor_doctor() {
 }
 
 #[test]
+fn doctor_may_name_a_caller_as_the_witness_of_a_rollback() {
+    let mut alarmed = Site::new().doctor(50, &["quorum"]);
+    alarmed.0.diagnoses[0].problems[0].message = format!(
+        "node 1 has an alarm: the registry was rolled back to older data: {CALLER_NAME} has seen writes"
+    );
+    alarmed.gives("Diagnosed");
+    alarmed.fault(20..21, Effect::Rewind { roles: vec![Role::Node(1)], copied: 10 * SECOND }).gives("");
+}
+
+#[test]
 fn drain_during_the_supervisors_own_reaches_the_next_copy_on_its_port() {
     let drained = Action::Set(Web, Setting::Status { host: 1, port: WEB_1 as u16, is_up: false });
     for at in [20, 30, 35] {
