@@ -622,8 +622,10 @@ impl Failure<'_> {
                 && is_known(it, start)
                 && end < self.request.during.start
         };
+        // The successor of a drained copy is drained too.
+        let must_wait = self.request.via != Role::Caller && !self.view().may_be_drained(copy.host);
         overlap(&(crashed..known), &self.request.during)
-            && (self.request.via == Role::Caller || self.has_waited_since(crashed))
+            && (!must_wait || self.has_waited_since(crashed))
             && !self.responses().any(is_replacement)
             && !self.has_in_rotation(|it| is_known(it, self.request.during.start))
     }

@@ -320,6 +320,16 @@ fn hang_excuses_failures_until_another_copy_must_serve() {
 }
 
 #[test]
+fn no_request_waits_for_the_successor_of_a_crashed_copy_that_is_drained() {
+    let drained = |host| {
+        let status = Setting::Status { host, port: u16::from(host) - 1, is_up: false };
+        Site::new().crash(WEB_1, 20).set(21, Web, status).failed(28)
+    };
+    drained(1).gives("CopyCrashed");
+    drained(2).gives("Served");
+}
+
+#[test]
 fn crash_of_a_balancer_excuses_failures_until_it_serves_again() {
     let site = Site::new().fault(20..25, Effect::Crash(vec![Role::Balancer(1)])).served(27, WEB_1);
     site.clone().failed(26).gives("BalancerCrashed");
