@@ -154,6 +154,14 @@ fn summarise_hosts(deploy: &mut Deploy, view: &DeployView<'_>) {
         }
     }
     if winner == Side::New {
+        // Such a host has returned, or has lost its copies, since the promotion.
+        let unready = view.supervisors().filter(|it| {
+            it.report.copies.iter().all(|copy| copy.state != CopyState::Ready)
+                && it.copy_of(deploy, winner, CopyState::Failed).is_none()
+        });
+        if let Some(hosts) = name_hosts(unready.map(|it| &*it.report.host)) {
+            deploy.note(format!("no copy is ready yet on {hosts}"));
+        }
         let out = view.present().filter(|host| host.is_taken_out(deploy));
         if let Some(hosts) = name_hosts(out.map(|host| host.name)) {
             deploy.note(format!("{winner_name} stays drained or in maintenance on {hosts}"));

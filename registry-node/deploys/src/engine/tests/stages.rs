@@ -310,6 +310,19 @@ fn the_end_waits_for_a_third_version_to_stop_and_names_a_host_that_cannot_run_th
 }
 
 #[test]
+fn the_result_names_a_host_that_appears_after_the_promotion_and_is_not_ready() {
+    let mut world = deploying(&["a"], plan());
+    world.reach(Phase::Finishing, 100);
+    let (id, host, copies) =
+        ("b".to_owned(), "b".to_owned(), vec![CopyReport::new("v2", CopyState::Starting)]);
+    let Assignment { revision, deploy_id, .. } = world.ask("b");
+    let seq = world.seq;
+    world.hear(&SupervisorReport { id, host, seq, revision, deploy_id, copies, ..Default::default() });
+    world.reach(Phase::Done, 100);
+    assert_eq!(world.latest().notes, ["no copy is ready yet on b"]);
+}
+
+#[test]
 fn the_result_names_the_channels_of_the_sdk() {
     let mut world = deploying(&["a"], plan());
     world.apply(Command::Join { id: "sdk".into(), name: "checkout".into(), service: Some(web()) });
