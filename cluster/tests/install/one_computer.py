@@ -88,7 +88,8 @@ class World:
     def run(self, script: str) -> str:
         """Runs `script` on the computer, and checks that it leaves no `ssh` behind, apart from the shared connections."""
         output = self.computer.run(f"{{ {script}\n}} 2>&1")
-        assert not self.computer.output(f"{UNSHARED_SSH} | grep -v ' true$'"), script
+        left = self.computer.output(f"{UNSHARED_SSH} | grep -v ' true$'")
+        assert not left, f"{script} has left {left}"
         return output
 
     def names(self, flags: str = "") -> list[str]:
