@@ -272,7 +272,7 @@ fn removal_hides_failed_requests_from_doctor_until_the_balancer_can_join_again()
         site.cut(start..60, Role::Balancer(1), Role::Node(1)).doctor(55, &[])
     };
     cut_off_from(8).gives("BalancerCrashed");
-    cut_off_from(20).gives("Diagnosed CopyUnreachable");
+    cut_off_from(20).gives("Diagnosed BalancerCrashed");
 }
 
 #[test]
