@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use serde_json::json;
 
 use super::ctl::{Output, ctl};
-use super::node::{Cluster, until};
+use super::node::{Cluster, TEST_TIMEOUT, until};
 
 /// Runs a command whose words are separated by spaces.
 async fn run(node: &str, line: &str) -> Output {
@@ -134,7 +134,9 @@ async fn large_change_is_checked_whole_and_listed_in_pages() {
 #[tokio::test]
 async fn regexes_are_limited_for_a_service_and_for_the_cluster() {
     let cluster = Cluster::start(1, &[]).await;
-    let client = Client::connect([&cluster.nodes[0].rest]).expect("a client");
+    // An unoptimised node takes seconds to compile them.
+    let client =
+        Client::builder([&cluster.nodes[0].rest]).call_timeout(TEST_TIMEOUT).build().expect("a client");
     let routes = |service: &str, numbers: Range<u32>| {
         let route = |number| {
             let paths =
