@@ -31,7 +31,7 @@ impl Process {
     pub fn read(pid: Pid) -> Option<Process> {
         let stat = Stat::read(pid)?;
         let number = |nth| stat.field::<u64>(nth);
-        let id = |nth| stat.field(nth).map(Pid::from_raw);
+        let id = |nth| Some(Pid::from_raw(number(nth)?.try_into().ok()?));
         // A process whose first thread has exited looks like a zombie while its other threads run.
         if matches!(stat.field(3)?, 'Z' | 'X') && number(20)? <= 1 {
             return None;
