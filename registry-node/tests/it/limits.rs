@@ -240,6 +240,7 @@ async fn body_timeout(cluster: &Cluster) {
             .expect("a response");
         let header = |name| answer.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or("");
         assert_eq!(header("grpc-status"), "3", "{answer:?}");
+        assert!(header("grpc-message").contains("timed%20out%20reading"), "{answer:?}");
         assert!(header("grpc-message").contains("--body-timeout-ms"), "{answer:?}");
     });
     join_all(refused).await;
