@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 
 use flux_records::{Notice, Table};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 pub use self::changes::{Changes, Target};
@@ -103,7 +103,8 @@ impl Client {
 impl Discovery {
     /// Picks the instance for one request: first a version by its share, then the less busy of two instances drawn by
     /// weight. It waits while the service is paused or its next copy is coming, as a balancer's request does. If there is
-    /// no instance then, it waits for the client's [call timeout](crate::Builder::call_timeout).
+    /// no instance then, it waits for the client's [call timeout](crate::Builder::call_timeout). Picks that have waited
+    /// return 1 ms apart.
     ///
     /// # Errors
     ///
@@ -114,7 +115,12 @@ impl Discovery {
         if let Some(picked) = self.try_pick() {
             return Ok(picked);
         }
-        self.within_timeout(self.next_pick()).await.ok_or_else(|| self.unavailable())
+        let mut picked = self.within_timeout(self.next_pick()).await.ok_or_else(|| self.unavailable())?;
+        let release_at = self.shared.pool().hold.schedule_release(Instant::now());
+        sleep_until(release_at.into()).await;
+        // A deploy must not take the wait for the latency of the instance.
+        picked.began = Instant::now();
+        Ok(picked)
     }
 
     /// Returns the instances from which [`Discovery::pick`] chooses now. It is empty until the first have been checked.

@@ -32,7 +32,7 @@ use crate::{
 /// The default of [`Serve::grace`].
 const GRACE_DEFAULT: Duration = Duration::from_secs(10);
 
-/// The length of the listen queue. Callers that use the SDK send their held requests together after a pause, and Linux
+/// The length of the listen queue. After a pause, all callers release their held requests at the same time, and Linux
 /// resets some of the connections that overflow the queue.
 const BACKLOG: i32 = 4_096;
 

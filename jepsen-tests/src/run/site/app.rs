@@ -30,7 +30,7 @@ use handler::{CRASH, Handler};
 
 pub(super) const GENERATION: &str = "TEST_GENERATION";
 const CRASHES: &str = "TEST_CRASHES";
-/// The held requests arrive together after a pause, and Linux resets some of those that overflow the listen queue.
+/// After a pause, all callers release their held requests at once, and Linux resets some of those that overflow the listen queue.
 const BACKLOG: u32 = 4_096;
 const SLOW_START: Duration = Duration::from_secs(4);
 const CRASH_AFTER: Duration = Duration::from_millis(2_500);

@@ -1,10 +1,13 @@
 //! Programs that call a service directly, with the SDK's `discover`.
 
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::BTreeSet,
+    time::{Duration, Instant},
+};
 
 use cluster::{Cluster, Options};
 use flux::{Client, Code, Discovery, Instance, Target};
-use futures_util::TryStreamExt;
+use futures_util::{TryStreamExt, future::try_join_all};
 use hyper::Method;
 use nix::sys::signal::{Signal, kill};
 use proto::registry::v1::{MembersRequest, admin_client::AdminClient};
@@ -99,10 +102,12 @@ fn caller_obeys_a_pause_and_waits_for_a_copy_that_is_coming() {
         site.expect(4, "service pause web --wait --deadline 1s").await;
         drop(open);
         site.expect(0, "service pause web --wait").await;
-        let mut held = Box::pin(web.pick());
+        let mut held = try_join_all((0..300).map(|_| web.pick()));
         assert!(timeout(Duration::from_secs(2), &mut held).await.is_err());
         site.expect(0, "service resume web --wait").await;
-        drop(held.await.expect("it has waited"));
+        let resumed = Instant::now();
+        drop(held.await.expect("they have waited"));
+        assert!(resumed.elapsed() >= Duration::from_millis(299), "the picks must not return together");
 
         site.expect(0, "service stop web --wait").await;
         assert!(web.pick().await.expect_err("it is stopped").to_string().contains("stopped"));

@@ -5,6 +5,10 @@ use std::time::{Duration, Instant};
 use flux_records::Pause;
 use flux_records::wait::{Succession, WAIT_TIME_DEFAULT};
 
+/// The time between two releases of picks that have waited. Connections that arrive together overflow the listen queue of an
+/// instance, and Linux resets some of them.
+const RELEASE_GAP: Duration = Duration::from_millis(1);
+
 #[derive(Debug, Default)]
 pub(super) struct Hold {
     /// What an operator has ordered.
@@ -13,6 +17,7 @@ pub(super) struct Hold {
     pub vacancy: Option<(Succession, Instant)>,
     /// Whether a deploy that stops first is running.
     pub stops_first: bool,
+    last_release: Option<Instant>,
 }
 
 impl Hold {
@@ -27,6 +32,11 @@ impl Hold {
                     || self.vacancy.is_some_and(|(copy, since)| now < since + copy.wait_after_loss())
             }
         }
+    }
+
+    /// Returns when a pick that has waited, and has found an instance at `now`, may return it.
+    pub fn schedule_release(&mut self, now: Instant) -> Instant {
+        *self.last_release.insert(self.last_release.map_or(now, |last| now.max(last + RELEASE_GAP)))
     }
 
     pub fn is_stopped(&self) -> bool {
