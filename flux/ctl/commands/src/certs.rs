@@ -17,7 +17,7 @@ use flux_session::{CliError, Session};
 use serde_json::json;
 
 use self::overview::{Entry, Overview, State};
-pub use self::wait::await_hosts;
+pub use self::wait::{BRIEF_WAIT, await_hosts, warn_of_missing};
 use self::wait::{LIST_HINT, await_renewal};
 
 /// `renew` abandons an order in progress that is older than this.

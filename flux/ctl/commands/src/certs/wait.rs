@@ -10,6 +10,9 @@ use flux_session::{CliError, Session, output};
 use futures_util::future::LocalBoxFuture;
 use tokio::time::{Instant, sleep};
 
+/// How long `install` and `apply` wait for the certificates of new routes.
+pub const BRIEF_WAIT: Duration = Duration::from_secs(20);
+
 /// How often `renew --wait` reads the state.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -49,6 +52,13 @@ pub fn await_hosts<'a>(
         }
         Ok(())
     })
+}
+
+/// Reports a failure of the [`BRIEF_WAIT`]. It is only a warning, because the name may not point to the balancers yet, and
+/// they keep trying.
+pub fn warn_of_missing(session: &Session<'_>, error: CliError) {
+    let (_, what, _) = error.explain(&[]);
+    session.log(&format!("warning: {what}; `registryctl certs` shows the attempts"));
 }
 
 /// Waits until the attempts for the rows `keys` have ended, and every balancer serves their results.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use flux_client::Client;
-use flux_commands::{barriers, drains, pause, tcp_ports};
+use flux_commands::{barriers, certs, drains, pause, tcp_ports};
 use flux_routes::StoredRoute;
 use flux_session::files::dotenv;
 use flux_session::host::layout::{Layout, failed};
@@ -148,8 +148,7 @@ pub(crate) async fn run(session: &mut Session<'_>, layout: &Layout, given: &Inst
         session.client = layout.client(session, layout.read(&service.token)?.unwrap_or_default().trim())?;
         let routes = Routes { client: session.client.clone(), service: service.name, wanted: &wanted };
         if let Err(error) = interruptible(session, Box::pin(routes.await_certificates(session))).await {
-            let (_, what, _) = error.explain(&[]);
-            session.log(&format!("warning: {what}; `registryctl certs` on a node shows the attempts"));
+            certs::warn_of_missing(session, error);
         }
     }
     service.print(session, state)

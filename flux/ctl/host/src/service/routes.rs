@@ -14,9 +14,6 @@ use tokio::time::Instant;
 use crate::config::differences::parse;
 use crate::config::record::{BALANCER, Record};
 
-/// How long `install` waits for the certificates of its routes. The balancers keep trying afterwards.
-const CERTIFICATE_WAIT: Duration = Duration::from_secs(20);
-
 /// How long a balancer may take to say why it does not serve a route.
 const REJECTION_WAIT: Duration = Duration::from_secs(2);
 
@@ -167,10 +164,10 @@ impl Routes<'_> {
         let began = Instant::now();
         let Some(stored) = self.send(self.change().dry_run()).await? else { return Ok(()) };
         let served =
-            Box::pin(self.client.wait_for_routes(self.service, stored.revision, CERTIFICATE_WAIT)).await;
+            Box::pin(self.client.wait_for_routes(self.service, stored.revision, certs::BRIEF_WAIT)).await;
         served.map_err(|error| failed("cannot confirm the routes", &error))?;
         let names = self.wanted.iter().flat_map(StoredRoute::hosts).map(ToString::to_string).collect();
-        Box::pin(certs::await_hosts(session, &names, began, CERTIFICATE_WAIT)).await
+        Box::pin(certs::await_hosts(session, &names, began, certs::BRIEF_WAIT)).await
     }
 
     fn change(&self) -> RoutesChange {

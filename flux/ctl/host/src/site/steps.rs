@@ -1,7 +1,5 @@
 //! Carries out a plan. Each step is a command that can be repeated, so a later `apply` continues after any of them.
 
-use std::time::Duration;
-
 use flux_client::{DeployOptions, LockGuard};
 use flux_commands::certs;
 use flux_commands::service::declared::{Declared, Update};
@@ -19,9 +17,6 @@ use crate::remote::protocol::{FromSite, Holding, Place, Request, Sent};
 use crate::remote::ssh::{self, Scope};
 use crate::remote::{originals, upload};
 use crate::system::failpoint;
-
-/// How long `apply` waits for the certificates of all new routes, after its last change.
-const CERTIFICATE_WAIT: Duration = Duration::from_secs(30);
 
 pub(super) struct Steps<'a> {
     pub flags: &'a Apply,
@@ -51,10 +46,8 @@ impl Steps<'_> {
         }
         let updates = plan.services.iter().filter_map(|plan| plan.update.as_ref());
         let hosts = updates.flat_map(|update| update.hosts.iter().cloned()).collect();
-        // A name may not point here yet, and the balancers keep trying.
-        if let Err(error) = certs::await_hosts(session, &hosts, Instant::now(), CERTIFICATE_WAIT).await {
-            let (_, what, _) = error.explain(&[]);
-            session.log(&format!("warning: {what}; `registryctl certs` shows the attempts"));
+        if let Err(error) = certs::await_hosts(session, &hosts, Instant::now(), certs::BRIEF_WAIT).await {
+            certs::warn_of_missing(session, error);
         }
         Ok(())
     }
