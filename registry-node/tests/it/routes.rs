@@ -347,6 +347,8 @@ async fn add_keeps_the_options_that_it_does_not_name() {
     set("--add --route a.com/api").await.expect(0, &format!("a.com/api keeps {options}"));
     set("--route a.com/api --dry-run").await.expect(0, &format!("a.com/api would lose {options}"));
     set("--route a.com/api").await.expect(0, &format!("a.com/api has lost {options}"));
+    set(&file("name: api, maxBodyBytes: 1KiB")).await.expect(0, "");
+    set("--replace --route b.com").await.expect(0, "api has lost maxBodyBytes: 1KiB\n");
 }
 
 #[tokio::test]

@@ -78,10 +78,14 @@ impl GivenRoute {
 }
 
 impl StoredRoute {
-    /// Describes each option of this route that `other` lacks, such as `timeouts.response: 2m`.
+    /// Describes each option of this route that `other` lacks, such as `timeouts.response: 2m`. Without `other`, the name
+    /// is not an option.
     pub fn options_beyond(&self, other: Option<&StoredRoute>) -> Vec<String> {
         let mut keys = self.keys();
-        remove(&mut keys, &["match", "service"]);
+        remove(
+            &mut keys,
+            if other.is_some() { &["match", "service"] } else { &["match", "service", "name"] },
+        );
         let mut found = Vec::new();
         describe("", &keys, &other.map_or(Json::Null, StoredRoute::keys), &mut found);
         found
