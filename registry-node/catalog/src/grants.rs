@@ -129,6 +129,12 @@ impl Scope {
         }
     }
 
+    /// Returns whether this is a prefix of keys that ends inside a name. It also covers the neighbours of that name, so it is
+    /// written with a final `*`.
+    pub fn ends_inside_name(&self) -> bool {
+        matches!(self, Scope::Keys(prefix) if prefix.ends_with(char::is_alphanumeric))
+    }
+
     /// Returns whether the scope contains all of `other`.
     fn covers(&self, other: &Scope) -> bool {
         match (self, other) {
@@ -150,6 +156,7 @@ impl fmt::Display for Scope {
             Scope::Service(name) => write!(out, "{name}"),
             Scope::Prefix(prefix) => write!(out, "{prefix}*"),
             Scope::Hosts(hosts) => write!(out, "{hosts}"),
+            Scope::Keys(prefix) if self.ends_inside_name() => write!(out, "{prefix}*"),
             Scope::Keys(prefix) => out.write_str(prefix),
             Scope::Port(port) => write!(out, "{port}"),
         }

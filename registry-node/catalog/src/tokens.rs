@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 use super::{
     codec::TokenV3,
-    grants::Grants,
+    grants::{Grant, Grants},
     hash::{chain, item_hash, tag},
     types::{Invalid, Refusal},
 };
@@ -83,7 +83,9 @@ impl Token {
     }
 
     fn bytes(&self) -> usize {
-        self.name.len() + self.grants.to_strings().iter().map(String::len).sum::<usize>() + 160
+        // Nodes of all versions must count alike, so the `*` of a prefix of keys does not count.
+        let length = |grant: &Grant| grant.to_string().len() - usize::from(grant.scope.ends_inside_name());
+        self.name.len() + self.grants.iter().map(length).sum::<usize>() + 160
     }
 }
 

@@ -11,7 +11,7 @@ use std::{
 
 use flux_input::{output, token};
 use ipnet::IpNet;
-use registry_catalog::{GRANTS_MAX, Grant, Grants, Invalid, TokenHash};
+use registry_catalog::{GRANTS_MAX, Grant, Grants, Invalid, Scope, TokenHash};
 use tracing::warn;
 
 use crate::config::OpenNetworks;
@@ -136,13 +136,14 @@ fn read_root_tokens(path: &Path) -> Result<Vec<TokenHash>, String> {
     }
 }
 
-/// Parses the grants that an operator gives. A prefix of keys that ends inside a name also covers the neighbours of that
-/// name, so it needs a final `*`. Stored grants have no such mark.
+/// Parses the grants that an operator gives. A prefix of keys that ends inside a name needs its final `*`.
 pub fn parse_new_grants(texts: &[impl AsRef<str>]) -> Result<Grants, Invalid> {
     let grants = Grants::parse(texts)?;
     for text in texts.iter().map(AsRef::as_ref) {
-        if let Some((_, prefix)) = text.strip_prefix("kv-").and_then(|rest| rest.split_once(':'))
-            && prefix.ends_with(char::is_alphanumeric)
+        let Grant { scope, .. } = text.parse()?;
+        if let Scope::Keys(prefix) = &scope
+            && scope.ends_inside_name()
+            && !text.ends_with('*')
         {
             let why = format!(
                 "has {text:?}, which would also cover keys such as \"{prefix}2/secret\": write {text}/ for one folder, \

@@ -64,7 +64,7 @@ impl Need<'_> {
         match self {
             Need::Authenticated | Need::Monitor => named(&[Role::Read], None),
             Need::Any(role) | Need::Keys(role, None | Some("")) => named(&[role], None),
-            Need::Keys(role, Some(key)) => format!("{}:{key}", role.as_str()),
+            Need::Keys(role, Some(key)) => Grant { role, scope: Scope::Keys(key.into()) }.to_string(),
             Need::Service(role, service) => named(&[role], Some(service)),
             Need::OneOf(roles, service) | Need::OfRecord(roles, service) => named(roles, service),
             Need::Route(Some(host)) => format!("route:{host}"),

@@ -42,7 +42,7 @@ async fn a_token_reaches_only_its_prefixes_and_its_sessions() {
     crate::ctl::ctl(&secured.cluster.nodes[0].grpc, &export).await.expect(0, "the export omits");
     let both = r#"{"operations":[{"action":"put","key":"app/a"},{"action":"list","key":"app"}]}"#;
     for (request, body, grant) in [
-        ("GET /v1/key?key=apple", "", "kv-read:apple"),
+        ("GET /v1/key?key=apple", "", "kv-read:apple*"),
         ("GET /v1/keys?prefix=x", "", "kv-read:x"),
         ("GET /v1/keys/watch?key=app", "", "kv-read:app"),
         ("PUT /v1/key?key=shared/a", "{}", "kv-write:shared/a"),
@@ -250,6 +250,9 @@ async fn grant_for_a_prefix_that_ends_inside_a_name_needs_a_star() {
     {
         ctl(&secured, &secured.token(name, &[grant]).await, "kv get apple/secret").await.expect(code, "");
     }
+    // A grant is printed as `token create` accepts it.
+    let listed = ctl(&secured, ROOT, "token list").await.out;
+    assert!(listed.contains("kv-write:app*") && !listed.contains("app/*"), "{listed}");
 }
 
 #[tokio::test]
