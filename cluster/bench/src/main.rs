@@ -16,9 +16,6 @@
 //! | `external`, `net`, `relay` | Start programs; find ports and open connections; delay a connection |
 //! | `report` | Compares results with their bounds and formats them |
 
-// The unit tests belong to the system tier, so the quick tier compiles nothing for them.
-#![cfg(any(not(test), feature = "system-tests"))]
-
 mod balancer;
 mod certificates;
 mod consul;
