@@ -131,6 +131,7 @@ async fn large_change_is_checked_whole_and_listed_in_pages() {
 }
 
 /// Each route is estimated at 1.5 MiB.
+#[cfg_attr(not(feature = "system-tests"), ignore = "system tier")]
 #[tokio::test]
 async fn regexes_are_limited_for_a_service_and_for_the_cluster() {
     let cluster = Cluster::start(1, &[]).await;
