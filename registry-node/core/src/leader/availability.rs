@@ -71,7 +71,7 @@ impl Inner {
         self.read(|term, catalog, _| {
             let placements = Vec::from_iter(term.engine.placements((catalog, &term.tracker), service, ""));
             let mut shortages = term.tracker.shortages(catalog, service, hosts);
-            shortages.extend(placement_shortages(catalog, &placements, hosts));
+            shortages.extend(placement_shortages(&term.tracker, catalog, &placements, hosts));
             shortages.into_iter().filter(|it| it.is_loss).take(LISTED_MAX).collect()
         })
         .await

@@ -12,7 +12,7 @@ mod supply;
 use std::collections::BTreeSet;
 
 use flux_records::{Placement, host_of_url};
-use registry_catalog::{Catalog, Record, ServiceName, Status, tables::Table};
+use registry_catalog::{Catalog, Record, ServiceName, tables::Table};
 use serde::{Deserialize, Serialize};
 
 pub use self::demands::{FileRoute, Target, stored_targets};
@@ -128,6 +128,7 @@ impl Tracker {
 /// Lists the losses of the copies at the addresses `hosts` that have a placement but no instance. These are workers, and
 /// the copies that have stopped before their successors start. Their tags are unknown, so any of them may be needed.
 pub fn placement_shortages(
+    tracker: &Tracker,
     catalog: &Catalog,
     placements: &[Placement],
     hosts: &BTreeSet<String>,
@@ -144,15 +145,19 @@ pub fn placement_shortages(
         // A deploy may have stopped the worker first.
         let may_work =
             is_ready_worker(placement) || placement.worker && is_deploying && is_in_service(placement);
-        let has_instance = catalog.members(&service).any(|record| record.spec.status == Status::Up);
+        // A need that is not a loss has no instance on these hosts either, so it may be waiting for their next copy.
+        let has_unmet_need = || {
+            let is_there = |record: &Record| hosts.contains(record.spec.address());
+            tracker.supply(catalog, &service).shortages(is_there, &[]).iter().any(|need| !need.is_loss)
+        };
         let (need, problem) = if may_work && !worked_elsewhere.contains(&placement.service) {
             let has_requests = catalog.members(&service).next().is_some();
             let need = if has_requests { Need::Service } else { Need::Jobs };
             (need, "it would have no ready worker")
         } else if placement.is_between_copies
             && !placement.worker
-            && !has_instance
             && is_in_service(placement)
+            && has_unmet_need()
         {
             (Need::HeldRequests, "its requests are held until its copies have been replaced")
         } else {

@@ -1,6 +1,6 @@
 //! Deploys, restarts and placements with hosts that take orders.
 
-use flux_records::supervision::Profile;
+use flux_records::{calls::CallsChange, supervision::Profile};
 use registry_catalog::SettingsChange;
 
 use super::{supervisor::profile, *};
@@ -42,6 +42,13 @@ impl World {
         let all = self.engine.placements((&self.catalog, &self.tracker), None, "");
         all.map(|it| format!("{} {}/{} {}", it.host, it.ready, it.copies, it.problem).trim().to_owned())
             .collect()
+    }
+
+    fn placement_losses(&self, host: &str) -> Vec<Need> {
+        let placements = Vec::from_iter(self.engine.placements((&self.catalog, &self.tracker), None, ""));
+        let shortages =
+            placement_shortages(&self.tracker, &self.catalog, &placements, &[host.to_owned()].into());
+        shortages.iter().map(|shortage| shortage.need).collect()
     }
 
     fn set_min_ready(&mut self, min_ready: u32) {
@@ -357,10 +364,24 @@ fn a_host_cannot_be_spared_while_a_deploy_has_stopped_its_copy() {
         world.pass(5 * SECOND);
         assert!(world.events.join(", ").ends_with("a stop v1"), "{:?}", world.events);
 
-        let placements = Vec::from_iter(world.engine.placements((&world.catalog, &world.tracker), None, ""));
-        let shortages = placement_shortages(&world.catalog, &placements, &["a".to_owned()].into());
-        assert_eq!(Vec::from_iter(shortages.iter().map(|it| it.need)), [expected]);
+        assert_eq!(world.placement_losses("a"), [expected]);
     }
+}
+
+#[test]
+fn a_host_whose_next_copy_may_be_the_primary_cannot_be_spared() {
+    let mut world = World::supervised(&["a", "b"], &Profile { stop_first: true, ..profile() });
+    world.host("b").hangs = vec!["start v2"];
+    world.deploy("v2", plan()).unwrap();
+    world.pass(5 * SECOND);
+    assert_eq!(world.instances().len(), 1, "{:?}", world.events);
+    assert_eq!(world.placement_losses("b"), [], "the copy on a can take every request");
+
+    let calls =
+        CallsChange { tcp_port: Some(5432), tcp_tag: Some("primary".into()), ..CallsChange::default() };
+    let change = SettingsChange { internal: Some(true), calls, ..SettingsChange::default() };
+    world.apply(Command::SetSettings { service: web(), change });
+    assert_eq!(world.placement_losses("b"), [Need::HeldRequests]);
 }
 
 #[test]
