@@ -13,6 +13,7 @@ from typing import Any
 from machines import eventually
 from world import World, domain
 
+KEEPALIVE_S = 45
 VISITS_MAX = 20_000
 
 
@@ -31,6 +32,9 @@ class Visitor:
         try:
             with contextlib.closing(http.client.HTTPConnection(self.domain)) as connection:
                 connection.sock = self.tls.wrap_socket(socket.create_connection((address, 443), 150), server_hostname=self.domain)
+                # Like a browser, the visitor probes a silent connection. It otherwise never learns that the address has moved.
+                connection.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+                connection.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_KEEPIDLE, KEEPALIVE_S)
                 connection.request(method, path, body, headers or {})
                 response = connection.getresponse()
                 text = response.read().decode()
