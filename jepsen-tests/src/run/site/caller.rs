@@ -10,13 +10,15 @@ use flux::{Client, Discovery};
 use futures_util::future::{join_all, try_join_all};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::site_log::Service;
 
 const FIRST_PORT: u16 = 7100;
 /// The time for which a caller with `--exit` holds its picks. It joins the roster meanwhile.
 const LIFETIME: Duration = Duration::from_secs(2);
+/// How long that caller waits for a pick. A pause, or a deploy that stops first, can hold one for minutes.
+const PICK_WAIT: Duration = Duration::from_secs(20);
 
 /// The arguments of the program. Its environment names the registry.
 #[derive(Debug, clap::Args)]
@@ -35,7 +37,7 @@ pub async fn run(args: &Args) -> anyhow::Result<()> {
     let client = Client::from_env()?;
     if args.exit {
         let services = Service::CALLED.map(|service| client.discover(service.name()));
-        let _picks = join_all(services.iter().map(Discovery::pick)).await;
+        let _picks = join_all(services.iter().map(|service| timeout(PICK_WAIT, service.pick()))).await;
         sleep(LIFETIME).await;
         std::process::exit(0);
     }
