@@ -58,7 +58,7 @@ pub fn await_hosts<'a>(
 /// they keep trying.
 pub fn warn_of_missing(session: &Session<'_>, error: CliError) {
     let (_, what, _) = error.explain(&[]);
-    session.log(&format!("warning: {what}; `registryctl certs` shows the attempts"));
+    session.log(&format!("warning: {what}; `registryctl certs` on a node shows the attempts"));
 }
 
 /// Waits until the attempts for the rows `keys` have ended, and every balancer serves their results.
