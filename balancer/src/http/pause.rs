@@ -7,7 +7,7 @@ use std::sync::atomic::{Ordering, fence};
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use flux_records::wait::WAIT_TIME_DEFAULT;
+use flux_records::wait::{WAIT_TIME_DEFAULT, next_release};
 use http::StatusCode;
 use prometheus::IntGauge;
 
@@ -22,10 +22,6 @@ use crate::telemetry::access::reason::Reason;
 
 /// How often a held request looks at its service and its client.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
-
-/// The time between two of a worker's releases, so that a service that has just resumed does not get all held requests at
-/// once.
-const RELEASE_GAP: Duration = Duration::from_millis(1);
 
 /// The body of a 503 when the route has no usable endpoint. Clients depend on this exact text.
 pub const NO_BACKEND: &str = "No healthy backend available";
@@ -133,8 +129,7 @@ pub async fn wait(
     })
     .await;
     if matches!(verdict, Verdict::Resumed(_)) {
-        let now = Instant::now();
-        let release_at = worker.last_release.get().map_or(now, |last| last.max(now)) + RELEASE_GAP;
+        let release_at = next_release(worker.last_release.get(), Instant::now());
         worker.last_release.set(Some(release_at));
         tokio::time::sleep_until(release_at.into()).await;
     }

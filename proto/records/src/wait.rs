@@ -1,7 +1,7 @@
 //! How long requests wait for a copy that is coming. Supervisors, balancers and the SDK's callers apply the same rule.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
 
@@ -24,6 +24,15 @@ const CRASH_WAIT: Duration = Duration::from_secs(15);
 
 /// The part of the wait time that a drain leaves for the start of the successor.
 const START_TIME: Duration = Duration::from_secs(30);
+
+/// The time between two releases of requests that have waited. Connections that arrive together overflow the listen queue of
+/// an instance, and Linux resets some of them.
+const RELEASE_GAP: Duration = Duration::from_millis(1);
+
+/// Returns when a request that has waited until `now` may continue, given the time of the `last` release.
+pub fn next_release(last: Option<Instant>, now: Instant) -> Instant {
+    last.map_or(now, |last| now.max(last + RELEASE_GAP))
+}
 
 /// What a supervisor's copy says about its successor.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

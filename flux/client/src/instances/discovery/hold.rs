@@ -3,11 +3,7 @@
 use std::time::{Duration, Instant};
 
 use flux_records::Pause;
-use flux_records::wait::{Succession, WAIT_TIME_DEFAULT};
-
-/// The time between two releases of picks that have waited. Connections that arrive together overflow the listen queue of an
-/// instance, and Linux resets some of them.
-const RELEASE_GAP: Duration = Duration::from_millis(1);
+use flux_records::wait::{Succession, WAIT_TIME_DEFAULT, next_release};
 
 #[derive(Debug, Default)]
 pub(super) struct Hold {
@@ -36,7 +32,7 @@ impl Hold {
 
     /// Returns when a pick that has waited, and has found an instance at `now`, may return it.
     pub fn schedule_release(&mut self, now: Instant) -> Instant {
-        *self.last_release.insert(self.last_release.map_or(now, |last| now.max(last + RELEASE_GAP)))
+        *self.last_release.insert(next_release(self.last_release, now))
     }
 
     pub fn is_stopped(&self) -> bool {
