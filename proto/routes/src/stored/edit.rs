@@ -78,16 +78,20 @@ impl GivenRoute {
 }
 
 impl StoredRoute {
-    /// Describes each option of this route that `other` lacks, such as `timeouts.response: 2m`. Without `other`, the name
-    /// is not an option.
-    pub fn options_beyond(&self, other: Option<&StoredRoute>) -> Vec<String> {
-        let mut keys = self.keys();
-        remove(
-            &mut keys,
-            if other.is_some() { &["match", "service"] } else { &["match", "service", "name"] },
-        );
-        let mut found = Vec::new();
-        describe("", &keys, &other.map_or(Json::Null, StoredRoute::keys), &mut found);
+    /// Describes each option of this route, such as `timeouts.response: 2m`.
+    pub fn options(&self) -> Vec<String> {
+        self.describe_beyond(&["match", "service", "name"], &Json::Null)
+    }
+
+    /// Describes the name and each option of this route that `other` lacks.
+    pub fn options_beyond(&self, other: &StoredRoute) -> Vec<String> {
+        self.describe_beyond(&["match", "service"], &other.keys())
+    }
+
+    fn describe_beyond(&self, omitted: &[&str], other: &Json) -> Vec<String> {
+        let (mut keys, mut found) = (self.keys(), Vec::new());
+        remove(&mut keys, omitted);
+        describe("", &keys, other, &mut found);
         found
     }
 

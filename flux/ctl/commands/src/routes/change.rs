@@ -128,7 +128,7 @@ impl ChangeFlags {
                 None if self.add => continue,
                 _ => {}
             }
-            let lost = old.options_beyond(position.map(|at| &routes[at]));
+            let lost = position.map_or_else(|| old.options(), |at| old.options_beyond(&routes[at]));
             if !lost.is_empty() {
                 losses.push((old.name().to_owned(), lost.join(", ")));
             }
@@ -174,7 +174,7 @@ impl ChangeFlags {
                 routes = command!("registryctl routes {} -o json", service),
             ),
         })?;
-        let kept = new.options_beyond(Some(&given.route));
+        let kept = new.options_beyond(&given.route);
         if !kept.is_empty() {
             session.log(&format!("{} keeps {}", old.name(), kept.join(", ")));
         }

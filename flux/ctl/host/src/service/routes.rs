@@ -115,7 +115,7 @@ impl Routes<'_> {
             return Err(CliError::Refused { what, hint });
         }
         result.warnings.iter().for_each(|warning| session.log(&format!("warning: {warning}")));
-        if self.wanted.iter().all(|route| route.options_beyond(None).is_empty()) {
+        if self.wanted.iter().all(|route| route.options().is_empty()) {
             return Ok(());
         }
         require_same_options(self.service, &stored(&self.client, self.service).await?, self.wanted)

@@ -136,7 +136,7 @@ async fn require_options(
     service: &str,
     wanted: &[StoredRoute],
 ) -> Result<(), CliError> {
-    if wanted.iter().all(|route| route.options_beyond(None).is_empty()) {
+    if wanted.iter().all(|route| route.options().is_empty()) {
         return Ok(());
     }
     let listed = match session.client.routes(Some(service)).await {
