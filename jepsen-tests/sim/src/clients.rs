@@ -456,6 +456,22 @@ impl Client {
         }
     }
 
+    /// Resumes a watch from each revision before `newest`, until the node responds with a reset.
+    pub async fn resume_until_reset(self, node: Process, newest: u64) {
+        let (registry, cluster_id) = (node.registry.clone(), node.consensus.cluster_id());
+        for from in (1..newest).rev() {
+            let source = Source { cluster_id: &cluster_id, history: None };
+            let opened = node.call(registry.watch(None, source, Some(from), 0, None)).await;
+            let Some(Ok(mut watcher)) = opened else { return };
+            let Some(Ok(update)) = node.call(watcher.next()).await else { return };
+            let is_reset = matches!(update, Update::Reset { .. });
+            self.check_update(Some(from), update, &None);
+            if is_reset {
+                return;
+            }
+        }
+    }
+
     /// W9: a watch cannot resume from a future revision. It is refused, or starts with a reset.
     async fn watch_future_revision(&self, node: &Process) {
         let (registry, cluster_id) = (node.registry.clone(), node.consensus.cluster_id());

@@ -641,7 +641,19 @@ impl World {
         if seed % 4 == 3 && self.params.voters > 1 && self.faults.members == 0 && refused.is_empty() {
             self.check_partial_fault().await;
         }
+        self.check_oldest_revision().await;
         self.cluster.checker().close();
+    }
+
+    /// W3, W9: a watch skips no event at the start of the retained history. Random watchers seldom resume exactly there.
+    async fn check_oldest_revision(&mut self) {
+        let newest = self.cluster.checker().revision();
+        if let Some((leader, _)) = self.leader()
+            && newest > self.params.ring as u64
+        {
+            let watches = tokio::spawn(self.client(600).resume_until_reset(leader, newest));
+            self.wait(RECOVERY, |_| watches.is_finished()).await;
+        }
     }
 
     /// E2: an instance without heartbeats is removed within a second after its lease ends, unless the leader changes.
