@@ -75,7 +75,9 @@ def fourth_host(world: World) -> None:
             output = computer.run(script)
             print(output)
             assert output.count("unchanged") == len(world.hosts)
-        assert host.name in Visitor(world, "web").sample("host")
+    # Other visitors would take the new copy's turns.
+    assert host.name in Visitor(world, "web").sample("host")
+    with customers(world):
         assert "has other" not in (report := computer.run("registryctl doctor", (0, 1))) and "compared" not in report, report
         computer.run(f"registryctl uninstall web --on {host.name}; registryctl uninstall jobs --on {host.name}")
     computer.run(f"registryctl hosts remove {host.name}")
