@@ -40,7 +40,12 @@ impl Secured {
         std::fs::write(files.path().join("root.token"), format!("{ROOT}\n")).expect("writable");
         let own = [("--root-token-file", "root.token"), ("--audit-log", "audit.log")];
         let own = own.map(|(flag, name)| format!("{flag}={}", files.path().join(name).display()));
-        let flags: Vec<&str> = own.iter().map(String::as_str).chain(flags.iter().copied()).collect();
+        let mut flags: Vec<&str> = own.iter().map(String::as_str).chain(flags.iter().copied()).collect();
+        if nodes > 1 {
+            // A busy machine must not cause an election. `leader` would be out of date, and a node without a leader
+            // may respond before it checks the grant.
+            flags.extend(["--election-min-ms=5000", "--election-max-ms=7000"]);
+        }
         let cluster = Cluster::start(nodes, &flags).await;
         let status = Http::new(&cluster.nodes[0].rest).call(ROOT, "GET /v1/status", "").await.json();
         let leader = cluster.nodes.iter().position(|node| status["header"]["leader"]["rest"] == *node.rest);

@@ -159,8 +159,7 @@ async fn every_call_follows_its_rule_for_every_role() {
     let found = calls.iter().filter(|call| declared(&call.name()).is_some()).count();
     assert_eq!(found, routes, "the node lacks a route of the table");
 
-    // The load must not cause an election, because a node without a leader may respond before it checks the grant.
-    let secured = Secured::start(3, &["--election-min-ms=5000", "--election-max-ms=7000"]).await;
+    let secured = Secured::start(3, &[]).await;
     let mut callers = vec![("none", String::new()), ("revoked", secured.token("gone", &["admin"]).await)];
     secured.revoke("gone").await;
     for (number, grant) in GRANTS.into_iter().enumerate() {
