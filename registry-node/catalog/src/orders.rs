@@ -44,6 +44,15 @@ impl Catalog {
         }
     }
 
+    /// Returns a test for the copies that share a slot with one of `records` that is on trial. An order for that record reaches
+    /// them when its release is recorded.
+    pub fn in_slots_on_trial(&self, records: &[Arc<Record>]) -> impl Fn(&Record) -> bool + use<> {
+        let on_trial =
+            |record: &Arc<Record>| self.slot_of(&record.spec).filter(|_| self.is_on_trial(&record.spec));
+        let keys = BTreeSet::from_iter(records.iter().filter_map(on_trial).map(|slot| slot.key));
+        move |record| !keys.is_empty() && Slot::of(&record.spec).is_some_and(|slot| keys.contains(&slot.key))
+    }
+
     /// Returns `spec` with the status and the weight that the orders give it.
     pub(crate) fn under_orders(&self, spec: &Spec) -> Spec {
         let mut spec = spec.clone();
@@ -142,6 +151,12 @@ impl Catalog {
         // The slots of a supervisor that does not follow deploys never hold another version.
         (spec.metadata.get(SUPERVISOR_ID_KEY).is_some() && versions.sets_aside(&spec.version))
             || (versions.orders.is_renewing && generation > Some(versions.orders.recorded.generation))
+    }
+
+    fn is_on_trial(&self, spec: &Spec) -> bool {
+        self.is_aside(spec)
+            && !self.is_retiring(spec)
+            && !self.versions(&spec.service).has_withdrawn(&spec.version)
     }
 
     fn copies_in(&self, service: &ServiceName, slot: &Slot) -> impl Iterator<Item = &Arc<Record>> {

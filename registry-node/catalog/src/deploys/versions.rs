@@ -117,7 +117,8 @@ impl Versions {
         version != self.current && (is_on_trial || self.has_withdrawn(version))
     }
 
-    fn has_withdrawn(&self, version: &str) -> bool {
+    /// Returns whether `version` is on standby, or was rolled back.
+    pub(crate) fn has_withdrawn(&self, version: &str) -> bool {
         self.orders.standby.as_ref().is_some_and(|standby| standby.version == version)
             || self
                 .losers

@@ -96,10 +96,11 @@ impl DrainKind {
         }
     }
 
-    /// Returns a test for the instances that the drain of `record` takes out of rotation.
+    /// Returns a test for the instances that the drain of `record` takes out of rotation, now or when a trial ends.
     fn leaving(self, catalog: &Catalog, record: &Arc<Record>) -> impl Fn(&Record) -> bool + use<> {
         let changed = self.changed(catalog, record);
-        move |other| changed.iter().any(|record| record.spec.id == other.spec.id)
+        let follows = catalog.in_slots_on_trial(if self == DrainKind::Operator { &changed } else { &[] });
+        move |other| changed.iter().any(|record| record.spec.id == other.spec.id) || follows(other)
     }
 }
 

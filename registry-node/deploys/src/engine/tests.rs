@@ -1,5 +1,6 @@
 //! A service with its leader, one balancer and its hosts, on a fake clock.
 
+mod drains;
 mod judge;
 mod lost;
 mod migrations;

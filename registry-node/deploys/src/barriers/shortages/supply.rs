@@ -152,7 +152,15 @@ impl Supply {
         demands: Demands,
     ) -> Supply {
         let applied = opinions.applied(service);
-        let member = |record: &Arc<Record>| (record.clone(), opinions.standing(record, applied));
+        let is_out = |record: &&Arc<Record>| {
+            record.spec.status != Status::Up || opinions.tracker.ready_sets.is_proposed(record)
+        };
+        let out = Vec::from_iter(catalog.members(service).filter(is_out).cloned());
+        let has_successor_out = catalog.in_slots_on_trial(&out);
+        let member = |record: &Arc<Record>| match opinions.standing(record, applied) {
+            Standing::Ready if has_successor_out(record) => (record.clone(), Standing::Unsure),
+            standing => (record.clone(), standing),
+        };
         let settings = catalog.settings().get(service);
         let shares = settings.map(|settings| settings.traffic.clone()).unwrap_or_default();
         // The versions are slow to read, and a service without shares has no standby.

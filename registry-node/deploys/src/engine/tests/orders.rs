@@ -51,7 +51,7 @@ impl World {
         shortages.iter().map(|shortage| shortage.need).collect()
     }
 
-    fn set_min_ready(&mut self, min_ready: u32) {
+    pub(super) fn set_min_ready(&mut self, min_ready: u32) {
         let change = SettingsChange { min_ready: Some(min_ready), ..SettingsChange::default() };
         self.apply(Command::SetSettings { service: web(), change });
     }
