@@ -21,8 +21,11 @@ from machines import Site, eventually, run
 
 PUBLIC = "203.0.113"
 FLOATING = f"{PUBLIC}.10"
-# Lists the processes of `ssh` that are not shared connections. A login, which runs `true`, may outlast its command.
+# Lists the processes of `ssh` that are not shared connections.
 UNSHARED_SSH = "pgrep -a -x -r R,S,D ssh | grep -vF '[mux]'"
+# Matches the logins whose result is for the next command, so that they outlast their own. One runs `true` to open the shared
+# connection, and the other asks why a host has not forwarded a connection.
+LOGINS = " true$| -S none -W "
 # Lists what a refused command must leave as it is.
 STATE = "md5sum /var/lib/dpkg/status; find /etc/flux /var/lib/flux-package* -type f | sort | xargs -r md5sum"
 
@@ -86,9 +89,9 @@ class World:
         return host
 
     def run(self, script: str) -> str:
-        """Runs `script` on the computer, and checks that it leaves no `ssh` behind, apart from the shared connections."""
+        """Runs `script` on the computer, and checks that it leaves no `ssh` behind, apart from logins and shared connections."""
         output = self.computer.run(f"{{ {script}\n}} 2>&1")
-        left = self.computer.output(f"{UNSHARED_SSH} | grep -v ' true$'")
+        left = self.computer.output(f"{UNSHARED_SSH} | grep -vE '{LOGINS}'")
         assert not left, f"{script} has left {left}"
         return output
 
@@ -116,6 +119,9 @@ class World:
         wait = f"until grep -q '{line}' init.log || ! kill -0 $!; do sleep 0.02; done"
         output = self.computer.run(f": >init.log; {command} >>init.log 2>&1 & {wait}; kill -KILL $! || true; cat init.log")
         assert re.search(line, output), output
+        self.await_end_of_ssh()
+
+    def await_end_of_ssh(self) -> None:
         eventually("no ssh remains", lambda: not self.computer.output(UNSHARED_SSH), 120)
 
 
@@ -283,6 +289,7 @@ def main(base: str, work: str, packages: str) -> None:
         ):
             since = time.monotonic()
             step(world)
+            world.await_end_of_ssh()
             print(f"one_computer: {step.__name__} passed in {time.monotonic() - since:.0f} s")
 
 
