@@ -467,8 +467,21 @@ impl Failure<'_> {
             let Some(ended) = copy.ended.filter(|ended| is_unaware_at(*ended)) else { return false };
             let is_open = overlap(&(ended.saturating_sub(SLACK)..ended + SLACK), during)
                 && self.log.copy_of(self.request).is_none_or(|receiver| receiver == copy);
-            is_open || self.has_waited_since(ended) && self.is_held_by_deploy(during)
+            is_open
+                || self.has_waited_since(ended) && self.is_held_by_deploy(during)
+                || self.is_closed_on_return(copy)
         })
+    }
+
+    /// A balancer that reaches the registry again closes the TCP connections of a primary that has been deregistered meanwhile.
+    fn is_closed_on_return(&self, copy: &Process) -> bool {
+        let Request { via, kind, ending, during, .. } = self.request;
+        let still_separates =
+            |fault: &Fault| fault.effect.separates(*via) && fault.during.contains(&during.end);
+        kind.is_tcp()
+            && *ending == Ending::Broken
+            && self.log.layout.is_primary(self.service, copy.host)
+            && !self.log.faults.iter().any(still_separates)
     }
 
     /// Returns whether the request has failed only after the time for which requests wait for the successor of a crashed copy.

@@ -27,7 +27,7 @@ pub enum Excuse {
     /// The link between the balancer and a copy is faulty, and health checks cannot have moved the traffic away.
     CopyUnreachable,
     /// The balancer was cut off from the registry when a copy was replaced. It had the request open there, or the next copy
-    /// took longer than a balancer waits after a crash.
+    /// took longer than a balancer waits after a crash, or it has closed the TCP connections of that primary on its return.
     DrainMissed,
     /// The balancer accepted no connection, because it was finishing its requests after SIGTERM, stopped or starting again.
     BalancerRestarted,

@@ -185,6 +185,19 @@ fn tcp_port_depends_only_on_the_primary() {
 }
 
 #[test]
+fn balancer_that_has_missed_a_new_primary_closes_connections_only_on_its_return() {
+    let closed = |replaced, at| {
+        let site = Site::with_primary().cut(10..50, Role::Balancer(1), Role::Node(1));
+        let site = site.copy(Pay, 2, "v1", 18).stop(replaced, 20);
+        site.not_connected(at).such_that(|it| it.ending = Ending::Broken)
+    };
+    closed(PRIMARY, 51).gives("DrainMissed");
+    closed(PRIMARY, 30).gives("Served");
+    closed(PRIMARY, 80).gives("Served");
+    closed(PAY, 51).gives("Served");
+}
+
+#[test]
 fn only_host_may_be_killed_between_two_copies() {
     let killed = |host| {
         Site::with_primary().stop(PRIMARY, 18).fault(20..40, Effect::Crash(vec![Role::Services(host)]))
