@@ -76,7 +76,7 @@ drain-ignores-budget P2 site --preset deploys --time-limit-s 10
 stop-before-record P3 site --seed 421 --time-limit-s 10
 deploy-ends-early True site --seed 21 --time-limit-s 10
 version-only-in-deploy True,Settled site --seed 14 --time-limit-s 20
-expired-not-kept Served site --seed 41 --time-limit-s 50
+expired-not-kept Served site --seed 1161 --time-limit-s 50
 post-stream-ended Whole site --seed 21 --time-limit-s 10
 uncounted-picks Served site --seed 21 --time-limit-s 10
 post-retried Once site --seed 24 --time-limit-s 10
